@@ -9,7 +9,7 @@ package import PeerCacheEngine
 /// Operations throw the same errors as those of ``Cache``.
 package struct ByteCache: Sendable {
     /// A cached value and its metadata.
-    package struct Held: Sendable, Hashable {
+    package struct Entry: Sendable, Hashable {
         package var value: ByteBuffer
         /// The remaining time to live, or nil if the value does not expire.
         package var ttl: Duration?
@@ -30,22 +30,22 @@ package struct ByteCache: Sendable {
         case replace(ByteBuffer)
 
         /// Returns the write that applies this change. `defaultTTL` is used for a value that is stored without a time to live.
-        func resolved(exists: Bool, defaultTTL: Duration? = nil) -> PeerCacheRPC.Change {
+        func resolved(exists: Bool, defaultTTL: Duration? = nil) -> PeerCacheRPC.UpdateAction {
             switch self {
             case .keep: .keep
             case .remove: .write(.tombstone())
             case .store(let value, let ttl, let tags): .write(.value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags))
-            case .replace(let value): .write(.value(value, ttl: nil, isFill: false), keeps: exists ? [.end, .tags] : [])
+            case .replace(let value): .write(.value(value, ttl: nil, isFill: false), preserving: exists ? [.expiry, .tags] : [])
             }
         }
     }
 
     private let caches: CacheRegistry
-    private let first: UntypedCache
+    private let initialCache: UntypedCache
     /// The time to live of values that are stored without one.
     package var defaultTTL: Duration?
     /// The underlying cache. It is looked up on every use, because a typed registration of the same name replaces it.
-    var core: UntypedCache { caches[first.name] ?? first }
+    var cache: UntypedCache { caches[initialCache.name] ?? initialCache }
 
     /// Creates a handle that does not use the near cache. `options.ttl` becomes the handle's default time to live. The other options are
     /// ignored if the cache is already registered.
@@ -54,23 +54,23 @@ package struct ByteCache: Sendable {
         options.nearFor = .zero
         caches = peer.engine.caches
         defaultTTL = options.ttl
-        first = peer.register(name, options: options, types: .untyped, loader: nil)
+        initialCache = peer.register(name, options: options, types: .untyped, loader: nil)
     }
 
     // MARK: Reading
 
     /// Whether the cache was registered with a loader in this process.
-    package var loads: Bool { core.loader != nil }
+    package var hasLoader: Bool { cache.loader != nil }
 
     /// The number of reads in this process that returned a miss because the key's owner did not answer.
-    package var unansweredReads: Int { core.unansweredReads.load(ordering: .relaxed) }
+    package var unansweredReads: Int { cache.unansweredReads.load(ordering: .relaxed) }
 
     /// Returns the value of a key, and loads it if the key's owner has a loader.
-    package func get(_ key: [UInt8]) async throws -> Held? {
+    package func get(_ key: [UInt8]) async throws -> Entry? {
         try await measured(.get) { core in
             let deadline = try await core.prepare(key)
             if core.updateQueue.hasLocks { await core.updateQueue.waitToRead(key) }
-            return try await Deadline.limit(to: loads ? .max : deadline) { try await core.read(core.key(key)) }.map(Held.init)
+            return try await Deadline.limit(to: hasLoader ? .max : deadline) { try await core.read(core.key(key)) }.map(Entry.init)
         }
     }
 
@@ -87,9 +87,9 @@ package struct ByteCache: Sendable {
             for (position, answer) in answers.enumerated() {
                 switch answer {
                 case .bytes(let bytes): values[position] = bytes
-                case .other(let found): values[position] = found.found.bytes
+                case .cacheable(let found): values[position] = found.found.bytes
                 case .absent: break
-                case .open: unresolved.append(position)
+                case .unresolved: unresolved.append(position)
                 }
             }
             if !unresolved.isEmpty {
@@ -105,29 +105,31 @@ package struct ByteCache: Sendable {
 
     /// Returns a page of keys and the next cursor, which is nil after the last page. See ``Cache/keys(from:)``.
     package func keys(from cursor: Int = 0) async throws -> (keys: [[UInt8]], next: Int?) {
-        let core = core
+        let core = cache
         do {
             return try await Deadline.limit(to: core.prepare()) { try await core.keys(from: cursor) }
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     /// Returns whether any member runs a version that stores secret keys unhashed. Waits until this peer has joined the cluster.
-    package func meetsPlainKeys() async throws -> Bool {
-        _ = try await PeerCacheError.converting { try await core.prepare() }
-        let members = first.cluster.routing.view?.members ?? []
+    package func hasMemberWithPlainKeys() async throws -> Bool {
+        _ = try await PeerCacheError.converting { try await cache.prepare() }
+        let members = initialCache.cluster.routing.view?.members ?? []
         return members.contains { $0.status.isPresent && $0.record.versionHigh < MemberRecord.hashesSecretKeys }
     }
 
     // MARK: Writing
 
     /// Returns `ttl`, or the handle's default if it is nil.
-    func life(_ ttl: Duration?) -> Duration? { ttl ?? defaultTTL }
+    func effectiveTTL(_ ttl: Duration?) -> Duration? { ttl ?? defaultTTL }
 
     /// Stores a value. If `ttl` is nil, the handle's default applies.
     package func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty) async throws {
         try await measured(.set) { core in
             let deadline = try await core.prepare(key)
-            _ = try await Deadline.limit(to: deadline) { try await core.set(value, ttl: life(ttl), tags: tags, under: core.key(key)) }
+            _ = try await Deadline.limit(to: deadline) {
+                try await core.set(value, ttl: effectiveTTL(ttl), tags: tags, under: core.key(key))
+            }
         }
     }
 
@@ -140,7 +142,7 @@ package struct ByteCache: Sendable {
                 try await core.prepare(key)
                 pairs.append(UntypedCache.Pair(key: core.key(key), value: value))
             }
-            try await core.writeMany(pairs, ttl: life(ttl), since: start)
+            try await core.writeMany(pairs, ttl: effectiveTTL(ttl), since: start)
         }
     }
 
@@ -152,19 +154,19 @@ package struct ByteCache: Sendable {
                 let start = ClusterClock.monotonicNanoseconds
                 for (key, _) in values { try await core.prepare(key) }
                 let pairs = values.map { UntypedCache.Pair(key: core.key($0.key), value: $0.value) }
-                return await core.writeEach(pairs, ttl: life(ttl), since: start).map { $0.map(PeerCacheError.converting) }
+                return await core.writeEach(pairs, ttl: effectiveTTL(ttl), since: start).map { $0.map(PeerCacheError.converting) }
             }
         } catch { return values.map { _ in error } }
     }
 
     /// Updates a key atomically at its owner, without loading it. Strict caches do not support this.
     /// - Parameter decide: Maps the cached value to a change and a result. It runs again if another write intervenes.
-    package func change<R: Sendable>(_ key: [UInt8], _ decide: (Held?) throws -> (Change, R)) async throws -> R {
-        let core = core
-        try refuseVersions(of: core)
+    package func change<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) throws -> (Change, R)) async throws -> R {
+        let core = cache
+        try rejectIfVersioned(of: core)
         return try await PeerCacheError.converting {
             try await core.change(key) { found in
-                let (change, result) = try decide(found.map(Held.init))
+                let (change, result) = try decide(found.map(Entry.init))
                 return (change.resolved(exists: found != nil, defaultTTL: defaultTTL), result)
             }
         }
@@ -178,7 +180,7 @@ package struct ByteCache: Sendable {
 
     /// Empties the cache on all peers.
     package func removeAll() async throws {
-        let core = core
+        let core = cache
         do {
             let limit = try await core.prepare()
             try await core.removeAll(until: min(limit, core.cluster.removalDeadline))
@@ -186,22 +188,22 @@ package struct ByteCache: Sendable {
     }
 
     private func measured<R>(_ operation: CacheMetrics.Operation, _ body: (UntypedCache) async throws -> R) async throws -> R {
-        let core = core, began = ClusterClock.monotonicNanoseconds
+        let core = cache, began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(operation, since: began) }
         do {
-            try refuseVersions(of: core)
+            try rejectIfVersioned(of: core)
             return try await body(core)
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
-    func refuseVersions(of core: UntypedCache) throws {
+    func rejectIfVersioned(of core: UntypedCache) throws {
         guard core.types.isVersioned else { return }
         throw PeerCacheError(.incompatibleCache, "Cache \"\(core.name)\" uses source versions, so it cannot be accessed as plain bytes.")
     }
 }
 
-extension ByteCache.Held {
-    init(_ found: Found) {
+extension ByteCache.Entry {
+    init(_ found: FoundValue) {
         self.init(value: found.bytes, ttl: found.ttl, stamp: found.stamp)
         tags = found.tags
     }

@@ -27,16 +27,16 @@ extension Cache {
     @usableFromInline
     func findOrLoad(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.get, since: began) }
-        do { return try await find(bytes, load) } catch { throw PeerCacheError.reporting(error, in: core) }
+        defer { untyped.metrics.operations.record(.get, since: began) }
+        do { return try await find(bytes, load) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     private func find(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        try await core.prepare(bytes)
-        let key = core.key(bytes), token = core.nearToken(key.hash)
-        var lease = LoadLease(lender: .nobody)
+        try await untyped.prepare(bytes)
+        let key = untyped.key(bytes), token = untyped.nearToken(key.hash)
+        var lease = LoadLease(grantor: .ungranted)
         search: for attempt in 0..<2 {
-            switch try await core.readOrLease(key) {
+            switch try await untyped.readOrLease(key) {
             case .lease(let granted):
                 lease = granted
                 break search
@@ -44,23 +44,23 @@ extension Cache {
             case .found(let found?):
                 if let value = value(of: found, key, token: token) { return value }
                 // Treat a value that cannot be decoded as a miss: remove it and load it again.
-                if attempt == 0 { _ = try await core.consistency.write(.tombstone(), to: key) }
+                if attempt == 0 { _ = try await untyped.consistency.write(.tombstone(), to: key) }
             }
         }
 
         let loaded: Loaded<Value>, result: ErasedLoader.Result
         do {
-            let replaced = lease.old.flatMap { Replaced($0, codec) }
+            let replaced = lease.old.flatMap { PreviousValue($0, codec) }
             loaded = try await LoadContext(batcher: LoadContext.current?.batcher).run { try await load(replaced?.value) }
-            result = try ErasedLoader.Result(loaded, codec, core.tagNames, replacing: replaced)
+            result = try ErasedLoader.Result(loaded, codec, untyped.tagNames, replacing: replaced)
         } catch {
-            if let stale = await core.end(lease, of: key, LoadLease.End(error)), let value = value(of: stale, key, token: nil) {
+            if let stale = await untyped.end(lease, of: key, LoadLease.Outcome(error)), let value = value(of: stale, key, token: nil) {
                 return value
             }
             throw error
         }
         // A closure that uses `try?` turns its cancellation into nil, which does not mean that the key is absent.
-        _ = await core.end(lease, of: key, loaded.value == nil && Task.isCancelled ? .gone : .loaded(result))
+        _ = await untyped.end(lease, of: key, loaded.value == nil && Task.isCancelled ? .abandoned : .loaded(result))
         return loaded.value
     }
 }

@@ -18,14 +18,14 @@ extension Cache {
     /// `memory`. If they need more, the affected caches are emptied on all peers.
     public func invalidate(_ key: Key) async {
         let bytes = key.keyBytes
-        try? await core.invalidateWithLinkedCaches { await $0.invalidate(bytes) }
+        try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(bytes) }
     }
 
     /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-7ybs5``.
     public func invalidate(_ keys: [Key]) async {
-        let deadline = core.cluster.removalDeadline, keys = keys.map(\.keyBytes)
+        let deadline = untyped.cluster.removalDeadline, keys = keys.map(\.keyBytes)
         // A removal that fails is queued, so nothing is thrown.
-        try? await core.invalidateWithLinkedCaches { cache in
+        try? await untyped.invalidateWithLinkedCaches { cache in
             _ = try await cache.loadMany(count: keys.count) { await cache.invalidate(keys[$0], until: deadline) }
         }
     }
@@ -37,7 +37,7 @@ extension Cache {
     /// Removes the values that have at least one of the tags, as ``invalidate(tagged:)`` does for one tag. The whole call takes one request
     /// timeout at most.
     public func invalidate(taggedAnyOf tags: some Sequence<String>) async {
-        let deadline = core.cluster.removalDeadline, names = Array(tags)
-        try? await core.invalidateWithLinkedCaches { await $0.invalidate(tags: names.map($0.tagNames.hash), until: deadline) }
+        let deadline = untyped.cluster.removalDeadline, names = Array(tags)
+        try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(tags: names.map($0.tagNames.hash), until: deadline) }
     }
 }

@@ -17,8 +17,8 @@ extension Cache {
         var values: [Key: Value] = [:]
         var requested: [Key] = []
         let count = min(keys.underestimatedCount, Self.reservedMax)
-        if near.isOn { values.reserveCapacity(count) } else { requested.reserveCapacity(count) }
-        var list = keyList(count: near.isOn ? 0 : count)
+        if near.storesDecodedValues { values.reserveCapacity(count) } else { requested.reserveCapacity(count) }
+        var list = keyList(count: near.storesDecodedValues ? 0 : count)
         for key in keys {
             if let value = nearValue(key) {
                 try put(value, for: key, into: &values)
@@ -30,7 +30,7 @@ extension Cache {
         }
         if requested.isEmpty { return values }
         let began = Self.clock
-        defer { hasReadMany(since: began) }
+        defer { recordGetManyDuration(since: began) }
         values.reserveCapacity(values.count + requested.count)
         let (answers, deadline) = try await findMany(list)
         var unresolved: [Key] = [], absent: [Key] = []
@@ -38,14 +38,14 @@ extension Cache {
             switch answer {
             case .bytes(let bytes):
                 if let value = try? codec.decode(bytes) { try put(value, for: key, into: &values) } else { unresolved.append(key) }
-            case .other(let found):
+            case .cacheable(let found):
                 if let value = value(of: found) { try put(value, for: key, into: &values) } else { unresolved.append(key) }
             case .absent: absent.append(key)
-            case .open: unresolved.append(key)
+            case .unresolved: unresolved.append(key)
             }
         }
-        for (key, value) in try await findSingly(unresolved, until: deadline) { try put(value, for: key, into: &values) }
-        for key in absent + unresolved { try checkHolder(of: key, in: values) }
+        for (key, value) in try await findIndividually(unresolved, until: deadline) { try put(value, for: key, into: &values) }
+        for key in absent + unresolved { try checkUnambiguous(of: key, in: values) }
         return values
     }
 
@@ -54,7 +54,7 @@ extension Cache {
     static var reservedMax: Int { 4096 }
 
     @usableFromInline
-    func keyList(count: Int) -> KeyList { KeyList(count: count, core.secret) }
+    func keyList(count: Int) -> KeyList { KeyList(count: count, untyped.secret) }
 
     /// The monotonic time, in nanoseconds.
     @usableFromInline
@@ -62,31 +62,31 @@ extension Cache {
 
     /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
-    func hasReadMany(since began: Int64) { core.metrics.operations.record(.getMany, since: began) }
+    func recordGetManyDuration(since began: Int64) { untyped.metrics.operations.record(.getMany, since: began) }
 
     /// Reads the keys in bulk, and returns the result for each key and the deadline of the call.
     @usableFromInline
-    func findMany(_ keys: KeyList) async throws -> (answers: [ManyAnswer], deadline: Int64) {
+    func findMany(_ keys: KeyList) async throws -> (answers: [BatchResult], deadline: Int64) {
         do {
-            let deadline = core.readDeadline(keyCount: keys.count)
-            try await core.prepare()
-            return (try await Deadline.limit(to: deadline) { try await core.readMany(keys) }, deadline)
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            let deadline = untyped.readDeadline(keyCount: keys.count)
+            try await untyped.prepare()
+            return (try await Deadline.limit(to: deadline) { try await untyped.readMany(keys) }, deadline)
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Decodes a value and adds it to the near cache.
     @usableFromInline
-    func value(of found: ManyFound) -> Value? { value(of: found.found, found.key, token: found.token) }
+    func value(of found: BatchValue) -> Value? { value(of: found.found, found.key, token: found.token) }
 
     @usableFromInline
-    func findSingly(_ keys: [Key], until deadline: Int64) async throws -> [(Key, Value)] {
+    func findIndividually(_ keys: [Key], until deadline: Int64) async throws -> [(Key, Value)] {
         if keys.isEmpty { return [] }
         do {
             let values = try await Deadline.limit(to: deadline) {
-                try await core.loadMany(count: keys.count) { index in try await findUncounted(keys[index].keyBytes) }
+                try await untyped.loadMany(count: keys.count) { index in try await findWithoutMetrics(keys[index].keyBytes) }
             }
             return values.compactMap { index, value in value.map { (keys[index], $0) } }
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Adds a value to the result. Unless an equal key is already present, this takes a single lookup.
@@ -94,22 +94,22 @@ extension Cache {
     func put(_ value: Value, for key: Key, into values: inout [Key: Value]) throws {
         guard let first = values.updateValue(value, forKey: key) else { return }
         values[key] = first
-        try checkHolder(of: key, in: values)
+        try checkUnambiguous(of: key, in: values)
     }
 
     /// Throws if `values` contains a key that is equal to `key` but has different bytes.
     @inlinable
-    func checkHolder(of key: Key, in values: [Key: Value]) throws {
+    func checkUnambiguous(of key: Key, in values: [Key: Value]) throws {
         guard let index = values.index(forKey: key), values[index].key.keyBytes != key.keyBytes else { return }
         throw ambiguous(key)
     }
 
     @usableFromInline
     func ambiguous(_ key: Key) -> any Error {
-        core.failed(
+        untyped.recordFailure(
             PeerCacheError(
                 .ambiguousKeys,
-                "Cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: core.keysAreSecret)) was requested in two Unicode forms. "
+                "Cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: untyped.keysAreSecret)) was requested in two Unicode forms. "
                     + "They are different keys, although Swift treats them as equal. Normalise keys from external input."))
     }
 
@@ -119,26 +119,26 @@ extension Cache {
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.set, since: began) }
+        defer { untyped.metrics.operations.record(.set, since: began) }
         do {
             var pairs: [UntypedCache.Pair] = []
             for (key, value) in values {
                 let bytes = try await prepare(key), encoded = try encode(value)
-                pairs.append(UntypedCache.Pair(key: core.key(bytes), value: encoded))
+                pairs.append(UntypedCache.Pair(key: untyped.key(bytes), value: encoded))
             }
-            try await core.writeMany(pairs, ttl: ttl ?? core.options.ttl, jitter: ttl == nil ? core.jitter : .none, since: began)
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            try await untyped.writeMany(pairs, ttl: ttl ?? untyped.options.ttl, jitter: ttl == nil ? untyped.jitter : .none, since: began)
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Removes several keys like ``remove(_:)``. It batches requests and reports errors like ``setMany(_:ttl:)``.
     public func removeMany(_ keys: some Sequence<Key>) async throws {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.remove, since: began) }
+        defer { untyped.metrics.operations.record(.remove, since: began) }
         do {
             try checkVersion(nil)
             var pairs: [UntypedCache.Pair] = []
-            for key in keys { pairs.append(UntypedCache.Pair(key: core.key(try await prepare(key)), value: nil)) }
-            try await core.writeMany(pairs, ttl: nil, since: began)
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            for key in keys { pairs.append(UntypedCache.Pair(key: untyped.key(try await prepare(key)), value: nil)) }
+            try await untyped.writeMany(pairs, ttl: nil, since: began)
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 }

@@ -12,9 +12,9 @@ extension Cache {
     ///   than seven while a member runs a version of PeerCache that cannot store them.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.set, since: began) }
-        do { try await write(key, value, ttl: ttl, tags: try core.tagsToWrite(tags)) } catch {
-            throw PeerCacheError.reporting(error, in: core)
+        defer { untyped.metrics.operations.record(.set, since: began) }
+        do { try await write(key, value, ttl: ttl, tags: try untyped.tagsToWrite(tags)) } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
         }
     }
 
@@ -31,10 +31,10 @@ extension Cache {
     ///
     /// The whole call takes one request timeout at most. Up to 4,096 tags share a request.
     public func removeAll(taggedAnyOf tags: some Sequence<String>) async throws {
-        let deadline = core.cluster.removalDeadline, names = Array(tags)
+        let deadline = untyped.cluster.removalDeadline, names = Array(tags)
         do {
-            try await core.prepare()
-            try await core.invalidateWithLinkedCaches { try await $0.removeAll(tagged: names.map($0.tagNames.hash), until: deadline) }
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            try await untyped.prepare()
+            try await untyped.invalidateWithLinkedCaches { try await $0.removeAll(tagged: names.map($0.tagNames.hash), until: deadline) }
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 }

@@ -33,10 +33,12 @@ extension Cache {
             guard let value else { return (found == nil ? .keep : .write(.tombstone()), result) }
             let encoded = try encode(value)
             guard let found, ttl == nil else {
-                let newTTL = core.ttl(ttl, core.hash(bytes))
-                return (.write(.value(encoded, ttl: newTTL, isFill: false), keeps: found == nil ? [] : .tags), result)
+                let newTTL = untyped.ttl(ttl, untyped.hash(bytes))
+                return (.write(.value(encoded, ttl: newTTL, isFill: false), preserving: found == nil ? [] : .tags), result)
             }
-            return (encoded == found.bytes ? .keep : .write(.value(encoded, ttl: nil, isFill: false), keeps: [.end, .tags]), result)
+            return (
+                encoded == found.bytes ? .keep : .write(.value(encoded, ttl: nil, isFill: false), preserving: [.expiry, .tags]), result
+            )
         }
     }
 
@@ -52,24 +54,24 @@ extension Cache {
     /// - Throws: The errors of ``update(_:ttl:_:)``.
     @discardableResult
     public func touch(_ key: Key, ttl: Duration? = nil) async throws -> Value? {
-        let newTTL = ttl ?? core.options.ttl
+        let newTTL = ttl ?? untyped.options.ttl
         return try await change(key.keyBytes) { found in
             guard let found, let value = decoded(found) else { return (.keep, nil) }
             let remaining = found.ttl
             let isLongEnough =
                 if let remaining, let newTTL { remaining <= newTTL && remaining > newTTL / 8 * 7 } else { remaining == newTTL }
-            return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: newTTL, isFill: false), keeps: .tags), value)
+            return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: newTTL, isFill: false), preserving: .tags), value)
         }
     }
 
-    private func change<Result>(_ key: [UInt8], _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
-        try await PeerCacheError.converting { try await core.change(key, decide) }
+    private func change<Result>(_ key: [UInt8], _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
+        try await PeerCacheError.converting { try await untyped.change(key, decide) }
     }
 
-    private func decoded(_ found: Found?) -> Value? {
+    private func decoded(_ found: FoundValue?) -> Value? {
         guard let found else { return nil }
         do { return try codec.decode(found.bytes) } catch {
-            core.counters.add(.decodeFailures)
+            untyped.counters.add(.decodeFailures)
             return nil
         }
     }

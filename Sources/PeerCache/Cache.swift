@@ -6,18 +6,18 @@ public import PeerCacheEngine
 /// process's near cache first, then the key's owner, which is at most one request away. On a miss, the owner runs the loader once for all
 /// waiting callers.
 public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
-    let core: UntypedCache
+    let untyped: UntypedCache
     @usableFromInline let codec: ValueCodec<Value>
     @usableFromInline let near: NearReader
 
-    init(core: UntypedCache, codec: ValueCodec<Value>) {
-        self.core = core
+    init(untyped: UntypedCache, codec: ValueCodec<Value>) {
+        self.untyped = untyped
         self.codec = codec
-        near = NearReader(core)
+        near = NearReader(untyped)
     }
 
     /// The cache's name.
-    public var name: String { core.name }
+    public var name: String { untyped.name }
 
     // MARK: Reading
 
@@ -48,7 +48,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     @inlinable
     public func getIfPresent(_ key: Key) async throws -> Value? {
         if let value = nearValue(key) { return value }
-        return try await findHeld(key.keyBytes)
+        return try await findIfPresent(key.keyBytes)
     }
 
     /// Returns the value of a key from this process's near cache or local store. Never loads, and returns nil once the peer has stopped.
@@ -58,7 +58,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     @inlinable
     public func peek(_ key: Key) -> Value? {
         if let value = nearValue(key) { return value }
-        return peekOwn(key)
+        return peekLocalStore(key)
     }
 
     // MARK: Writing
@@ -79,18 +79,19 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   suspended and then resumes.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.set, since: began) }
-        do { try await write(key, value, ttl: ttl) } catch { throw PeerCacheError.reporting(error, in: core) }
+        defer { untyped.metrics.operations.record(.set, since: began) }
+        do { try await write(key, value, ttl: ttl) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     func write(_ key: Key, _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
-        let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
+        let bytes = key.keyBytes, deadline = try await untyped.prepare(bytes)
         let encoded = try encode(value)
-        let key = core.key(bytes), token = core.nearToken(key.hash), ttl = core.ttl(ttl, key.hash)
-        let written = try await Deadline.limit(to: deadline) { try await core.set(encoded, ttl: ttl, tags: tags, under: key) }
+        let key = untyped.key(bytes), token = untyped.nearToken(key.hash), ttl = untyped.ttl(ttl, key.hash)
+        let written = try await Deadline.limit(to: deadline) { try await untyped.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable else { return }
-        let remaining = core.cluster.millisecondsLeft(of: ttl, since: written.stamp)
-        keepNear(NearBox(value), key, encoded, stamp: written.stamp, ttlMilliseconds: remaining, tags: tags, token: token, isWrite: true)
+        let remaining = untyped.cluster.millisecondsLeft(of: ttl, since: written.stamp)
+        insertIntoNearCache(
+            NearBox(value), key, encoded, stamp: written.stamp, ttlMilliseconds: remaining, tags: tags, token: token, isWrite: true)
     }
 
     func encode(_ value: Value) throws -> ByteBuffer {
@@ -116,16 +117,16 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     private func remove(_ key: Key, version: UInt64?) async throws {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.remove, since: began) }
+        defer { untyped.metrics.operations.record(.remove, since: began) }
         do {
             try checkVersion(version)
-            let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
-            _ = try await Deadline.limit(to: deadline) { try await core.remove(core.key(bytes), version: version) }
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            let bytes = key.keyBytes, deadline = try await untyped.prepare(bytes)
+            _ = try await Deadline.limit(to: deadline) { try await untyped.remove(untyped.key(bytes), version: version) }
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     func checkVersion(_ version: UInt64?) throws {
-        guard core.types.isVersioned == (version != nil) else {
+        guard untyped.types.isVersioned == (version != nil) else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 version == nil
@@ -139,11 +140,11 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///
     /// - Throws: The errors of ``set(_:_:ttl:)``. Retry after `.indeterminate`, which means that a request to a member timed out.
     public func removeAll() async throws {
-        let deadline = core.cluster.removalDeadline
+        let deadline = untyped.cluster.removalDeadline
         do {
-            try await core.prepare()
-            try await core.invalidateWithLinkedCaches { try await $0.removeAll(until: deadline) }
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            try await untyped.prepare()
+            try await untyped.invalidateWithLinkedCaches { try await $0.removeAll(until: deadline) }
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     // MARK: Inspecting
@@ -154,9 +155,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// - Throws: `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.notRunning`, `.shuttingDown` or `CancellationError`.
     public func explain(_ key: Key) async throws -> KeyExplanation {
         do {
-            let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
-            return try await Deadline.limit(to: deadline) { try await KeyExplanation(of: core.key(bytes), in: core) }
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            let bytes = key.keyBytes, deadline = try await untyped.prepare(bytes)
+            return try await Deadline.limit(to: deadline) { try await KeyExplanation(of: untyped.key(bytes), in: untyped) }
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 }
 
@@ -169,7 +170,7 @@ extension Cache {
         guard !NearReader.isBypassed else { return nil }
         // `near` holds raw pointers that `self` keeps valid. The closure must not capture `self`, which would retain three references.
         let near = near
-        guard near.isOn else { return near.isEncoded ? decodedNearValue(key) : nil }
+        guard near.storesDecodedValues else { return near.storesEncodedValues ? decodedNearValue(key) : nil }
         return withExtendedLifetime(self) {
             // Do the whole lookup inside the closure, because a custom key type may call it twice or not at all.
             key.withKeyBytes { bytes in
@@ -195,14 +196,16 @@ extension Cache {
     }
 
     @usableFromInline
-    func peekOwn(_ key: Key) -> Value? {
-        guard core.failure == nil, !core.cluster.life.isStopped else { return nil }
-        let key = core.key(key.keyBytes)
-        guard LoadContext.current == nil || core.cluster.routing.isOwned(key.hash) else { return nil }
-        guard core.holder.mayUseHeld(key.hash), !core.pendingRemovals.covers(key, of: core), let found = core.held(key) else {
+    func peekLocalStore(_ key: Key) -> Value? {
+        guard untyped.failure == nil, !untyped.cluster.life.isStopped else { return nil }
+        let key = untyped.key(key.keyBytes)
+        guard LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash) else { return nil }
+        guard untyped.keyHolder.isLocalCopyUsable(key.hash), !untyped.pendingRemovals.covers(key, of: untyped),
+            let found = untyped.storedValue(key)
+        else {
             return nil
         }
-        return core.isInvalidated(found, of: key, by: core.invalidationFence(for: key)) ? nil : try? codec.decode(found.bytes)
+        return untyped.isInvalidated(found, of: key, by: untyped.invalidationFence(for: key)) ? nil : try? codec.decode(found.bytes)
     }
 
     /// Reads a key that missed the near cache. Like ``nearValue(_:)``, it is inlinable so that the key's encoding is specialized.
@@ -212,86 +215,88 @@ extension Cache {
     @usableFromInline
     func find(_ bytes: [UInt8]) async throws -> Value? {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.get, since: began) }
-        do { return try await findUncounted(bytes, began: began) } catch { throw PeerCacheError.reporting(error, in: core) }
+        defer { untyped.metrics.operations.record(.get, since: began) }
+        do { return try await findWithoutMetrics(bytes, began: began) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     @usableFromInline
-    func findHeld(_ bytes: [UInt8]) async throws -> Value? {
+    func findIfPresent(_ bytes: [UInt8]) async throws -> Value? {
         let began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(.get, since: began) }
+        defer { untyped.metrics.operations.record(.get, since: began) }
         do {
-            let deadline = try await core.prepare(bytes), key = core.key(bytes)
-            return try await Deadline.limit(to: deadline) { try await core.readHeld(key) }.flatMap { value(of: $0, key, token: nil) }
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            let deadline = try await untyped.prepare(bytes), key = untyped.key(bytes)
+            return try await Deadline.limit(to: deadline) { try await untyped.readHeld(key) }.flatMap { value(of: $0, key, token: nil) }
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
     /// - Parameter began: The monotonic time at which the read began.
-    func findUncounted(_ bytes: [UInt8], began: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
-        let limit = try await core.prepare(bytes), key = core.key(bytes), token = core.nearToken(key.hash)
-        guard let found = try await Deadline.limit(to: core.loader == nil ? limit : .max, { try await core.read(key) }) else { return nil }
+    func findWithoutMetrics(_ bytes: [UInt8], began: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
+        let limit = try await untyped.prepare(bytes), key = untyped.key(bytes), token = untyped.nearToken(key.hash)
+        guard let found = try await Deadline.limit(to: untyped.loader == nil ? limit : .max, { try await untyped.read(key) }) else {
+            return nil
+        }
         if let value = value(of: found, key, token: token) { return value }
         // Treat a value that cannot be decoded as a miss: remove it and load it again.
-        let deadline = core.loader == nil ? began + core.cluster.callTimeout : .max
-        let stored = try await Deadline.limit(to: deadline) { try await core.replace(undecodable: key) }
+        let deadline = untyped.loader == nil ? began + untyped.cluster.callTimeout : .max
+        let stored = try await Deadline.limit(to: deadline) { try await untyped.replace(undecodable: key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
         // This process cannot decode the owner's format, as happens during a deploy that changes the type. Load the value locally.
-        guard case .found(let loaded?) = try await core.loadHere(key) else { return nil }
+        guard case .found(let loaded?) = try await untyped.loadLocally(key) else { return nil }
         return value(of: loaded, key, token: token)
     }
 
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode it.
     /// - Parameter token: The near-cache token that was taken before the read began.
-    func value(of found: Found, _ key: HashedKey, token: NearStore.Token?) -> Value? {
+    func value(of found: FoundValue, _ key: HashedKey, token: NearStore.Token?) -> Value? {
         let box = found.object.flatMap { $0 as? NearBox<Value> }
         let value: Value
-        if let box, !core.copiesObjects {
+        if let box, !untyped.copiesObjects {
             value = box.value
         } else {
             do { value = try codec.decode(found.bytes) } catch {
                 // The object was just loaded in this process, so it can be returned even though no other reader could decode it.
                 if let box { return box.value }
-                core.counters.add(.decodeFailures)
-                core.cluster.logger.debug(
+                untyped.counters.add(.decodeFailures)
+                untyped.cluster.logger.debug(
                     "Failed to decode a stored value",
                     metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
                 return nil
             }
         }
         if found.isCacheable {
-            keepNear(
+            insertIntoNearCache(
                 box ?? NearBox(value), key, found.bytes, stamp: found.stamp, ttlMilliseconds: found.ttlMilliseconds, tags: found.tags,
                 token: token)
         }
         return value
     }
 
-    private func keepNear(
+    private func insertIntoNearCache(
         _ box: NearBox<Value>, _ key: HashedKey, _ encoded: ByteBuffer, stamp: Stamp, ttlMilliseconds: UInt64?, tags: ValueTags,
         token: NearStore.Token?, isWrite: Bool = false
     ) {
-        guard core.keepsNear, let token else { return }
-        let near = UInt64(core.options.nearLife.millisecondsRoundedUp)
+        guard untyped.keepsNear, let token else { return }
+        let near = UInt64(untyped.options.effectiveNearFor.millisecondsRoundedUp)
         let lifetime = min(near, ttlMilliseconds ?? .max)
-        guard lifetime > 0, !core.hasPendingInvalidation(of: key, tags: tags) else { return }
-        var object: AnyObject = core.copiesObjects ? NearBox(encoded) : box
+        guard lifetime > 0, !untyped.hasPendingInvalidation(of: key, tags: tags) else { return }
+        var object: AnyObject = untyped.copiesObjects ? NearBox(encoded) : box
         if !tags.isEmpty {
-            guard let tags = NearTags(tags, in: core.index, stamp: stamp, log: core.store.tagLog) else { return }
-            object = core.copiesObjects ? NearBox(encoded, tags: tags) : NearBox(box.value, tags: tags)
+            guard let tags = NearTags(tags, in: untyped.index, stamp: stamp, log: untyped.store.tagLog) else { return }
+            object = untyped.copiesObjects ? NearBox(encoded, tags: tags) : NearBox(box.value, tags: tags)
         }
         key.withView { key in
             let now = ClusterClock.monotonicMilliseconds
-            _ = core.near.insert(
-                object, hash: key.hash, cache: core.index.value, key: key.bytes, encodedBytes: encoded.readableBytes, stamp: stamp,
+            _ = untyped.near.insert(
+                object, hash: key.hash, cache: untyped.index.value, key: key.bytes, encodedBytes: encoded.readableBytes, stamp: stamp,
                 expires: now &+ min(lifetime, 1 << 47), nowMilliseconds: now, token: token, isWrite: isWrite)
         }
     }
 
     func prepare(_ key: Key) async throws -> [UInt8] {
         let bytes = key.keyBytes
-        try await core.prepare(bytes)
+        try await untyped.prepare(bytes)
         return bytes
     }
 }

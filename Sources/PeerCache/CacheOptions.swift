@@ -111,10 +111,10 @@ public struct CacheOptions: Sendable, Hashable {
     package var scheme: QuorumScheme? { copies > 1 ? QuorumScheme(copies: copies, readFrom: readFrom, ackedBy: ackedBy) : nil }
 
     /// The effective value of ``nearFor``.
-    package var nearLife: Duration { nearFor ?? (scheme != nil ? .zero : .seconds(1)) }
+    package var effectiveNearFor: Duration { nearFor ?? (scheme != nil ? .zero : .seconds(1)) }
 
     /// The stale window (``staleFor``) in store ticks, rounded up.
-    package var afterlife: UInt32 {
+    package var staleWindowTicks: UInt32 {
         UInt32(clamping: (UInt64(staleFor.millisecondsRoundedUp) + Tick.milliseconds - 1) / Tick.milliseconds)
     }
 
@@ -145,7 +145,7 @@ public struct CacheOptions: Sendable, Hashable {
         try check(
             tier != true || scheme == nil, "tier", true,
             "a strict cache (readFrom + ackedBy > copies) cannot use a tier, which could return stale values; use nil or false")
-        try check(nearLife >= .zero, "nearFor", nearLife, "use zero (no near cache) or more")
+        try check(effectiveNearFor >= .zero, "nearFor", effectiveNearFor, "use zero (no near cache) or more")
         try check(0...1_000_000_000 ~= nearSampling, "nearSampling", nearSampling, "use 0 (no sampling) or 1...1000000000")
         try check(
             loadTimeout >= .milliseconds(1) && loadTimeout <= .seconds(600), "loadTimeout", loadTimeout, "use 1 ms...600 s")

@@ -16,13 +16,13 @@ extension CachePeer {
     ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
     public func run() async throws {
         guard cluster.life.start() else {
-            if cluster.life.isStoppedUnrun { return }
+            if cluster.life.wasStoppedBeforeRun { return }
             throw PeerCacheError(.alreadyRunning, "run() was already called. Create a new CachePeer to run again.")
         }
         defer { end() }
-        if let problem = engine.caches.problem { throw PeerCacheError.converting(problem) }
+        if let problem = engine.caches.firstError { throw PeerCacheError.converting(problem) }
         if cluster.life.isAlone {
-            await untilToldToStop()
+            await waitForStopRequest()
             return
         }
         warnOfWeakSecurity()
@@ -39,7 +39,7 @@ extension CachePeer {
                             "Another process used this peer's ID \(newIDs + 1) times. Check whether running machines are being cloned.")
                     }
                     newIDs += 1
-                case .wrongTime:
+                case .clockAhead:
                     cluster.logger.warning(
                         "Clock was ahead when this peer started; adopting the cluster's time and restarting with an empty store")
                 }
@@ -54,14 +54,14 @@ extension CachePeer {
     /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call it before
     /// ``run()``, that method returns immediately.
     public func stop() async {
-        if !cluster.life.askToStop() { end() }
-        await Task { await cluster.life.untilEnded() }.value  // An unstructured task ignores the caller's cancellation.
+        if !cluster.life.requestStop() { end() }
+        await Task { await cluster.life.waitUntilStopped() }.value  // An unstructured task ignores the caller's cancellation.
     }
 
-    private func untilToldToStop() async {
+    private func waitForStopRequest() async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { try? await gracefulShutdown() }  // Also returns on cancellation.
-            group.addTask { await self.cluster.life.untilAskedToStop() }
+            group.addTask { await self.cluster.life.waitForStopRequest() }
             _ = await group.next()
             group.cancelAll()
         }
@@ -83,18 +83,18 @@ extension CachePeer {
     private func end() {
         engine.stop()
         broadcast.finish()
-        cluster.life.ended()
+        cluster.life.signalStopped()
     }
 
-    private enum Ending: Sendable {
+    private enum StopReason: Sendable {
         case shutdown
         /// Another process uses the same ID.
         case duplicateID
         /// This peer's clock is ahead of the cluster's time, which takes precedence.
-        case wrongTime
+        case clockAhead
     }
 
-    private func runWithOneID() async throws -> Ending {
+    private func runWithOneID() async throws -> StopReason {
         let identity = identity.withLock { $0 }, transport = identity.transport
         let address = try await start(transport)
         cluster.logger.info(
@@ -103,8 +103,8 @@ extension CachePeer {
                 LogKey.cluster.rawValue: "\(configuration.cluster)", LogKey.peer.rawValue: "\(cluster.me)",
                 LogKey.address.rawValue: cluster.isObserver ? "none, an observer" : "\(address)",
             ])
-        return await withTaskGroup(of: Ending?.self) { group in
-            for job in parts(of: identity) {
+        return await withTaskGroup(of: StopReason?.self) { group in
+            for job in backgroundJobs(of: identity) {
                 group.addTask {
                     await job()
                     return nil
@@ -115,14 +115,14 @@ extension CachePeer {
                 return nil
             }
             group.addTask {
-                for await _ in transport.timeLosses { return .wrongTime }
+                for await _ in transport.clockResets { return .clockAhead }
                 return nil
             }
             group.addTask {
-                await self.untilToldToStop()
+                await self.waitForStopRequest()
                 return .shutdown
             }
-            var reason = Ending.shutdown
+            var reason = StopReason.shutdown
             for await result in group {
                 guard let result else { continue }
                 reason = result
@@ -131,7 +131,7 @@ extension CachePeer {
             switch reason {
             case .shutdown where cluster.life.isKilled: await transport.stop(isLeaving: false)
             case .shutdown: await leave(transport)
-            case .duplicateID, .wrongTime:
+            case .duplicateID, .clockAhead:
                 // Operations wait from here on. Do not announce a leave, because it is final for the ID, which may be a duplicate.
                 cluster.life.enter(.starting)
                 await transport.stop(isLeaving: false)
@@ -142,16 +142,16 @@ extension CachePeer {
     }
 
     /// Returns the jobs that run concurrently while the peer is listening. Each one returns when it is cancelled.
-    private func parts(of identity: Identity) -> [@Sendable () async -> Void] {
+    private func backgroundJobs(of identity: Identity) -> [@Sendable () async -> Void] {
         let updater = engine.updater, replicator = engine.replicator, transport = identity.transport
         let jobs: [@Sendable () async -> Void] = [
             { await transport.run() },
             { await updater.followMembers(transport) },
-            { await updater.followSearch(transport) },
-            { for await _ in identity.returns { updater.returned() } },
+            { await updater.followDiscovery(transport) },
+            { for await _ in identity.refutations { updater.rejoinedAfterDeclaredDead() } },
             { await replicator.run() },
             { await replicator.lease.run(on: self.eventLoopGroup) },
-            { await self.keepHouse() },
+            { await self.runHousekeeping() },
         ]
         return jobs + engine.plugins.all.map { plugin in { await plugin.run() } }
     }
@@ -159,7 +159,7 @@ extension CachePeer {
     /// Switches to a new ID and empties the store, because the other process may have written the old ID's keys. Operations in flight find
     /// that this peer no longer owns their keys.
     private func takeNewID() throws {
-        let old = cluster.me, new = draw()
+        let old = cluster.me, new = makePeerID()
         let validated = try configuration.validated(me: new)
         engine.updater.startOver(as: new)
         identity.withLock { $0 = Self.identity(validated.transport, cluster, engine.makeRequestHandler(), broadcast) }
@@ -170,7 +170,7 @@ extension CachePeer {
     private func start(_ transport: PeerTransport) async throws -> PeerAddress {
         do {
             let address = try await transport.start()
-            cluster.life.enter(.searching(transport, waitingEnds: nil))
+            cluster.life.enter(.discovering(transport, waitingEnds: nil))
             if let view = transport.view { engine.updater.update(view: view) }
             return address
         } catch let error as BindError {
@@ -187,7 +187,7 @@ extension CachePeer {
     // MARK: Leaving
 
     /// How long a leaving peer without a successor waits for one, in case other peers are about to start.
-    private static let nobodyLeftNanoseconds: Int64 = 3_000_000_000
+    private static let successorWaitNanoseconds: Int64 = 3_000_000_000
 
     /// Announces the leave so that other peers take over this peer's slots, finishes the requests in flight, and stops the transport.
     private func leave(_ transport: PeerTransport) async {
@@ -196,11 +196,11 @@ extension CachePeer {
         transport.leave()
         let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating
         try? await ClusterClock.sleep(for: configuration.leaveGrace)
-        let isHandoffComplete = await handOver(transport, others, deadline)
+        let isHandoffComplete = await waitForHandoff(transport, others, deadline)
         if await !engine.pendingRemovals.drain(within: .seconds(1)) {
             cluster.logger.warning(
                 "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
-                metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.waiting)"])
+                metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.pendingCount)"])
         }
         for plugin in engine.plugins.all { await plugin.drain() }
         engine.cancelTasks()
@@ -208,31 +208,31 @@ extension CachePeer {
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
         if isHandoffComplete { return cluster.logger.info("Cache peer has left", metadata: metadata) }
         cluster.logger.warning(
-            "Cache peer has left without completing the handoff and lost \(valuesOnlyHere) unreplicated values: \(causeOfFailedHandoff)",
+            "Cache peer has left without completing the handoff and lost \(unreplicatedValueCount) unreplicated values: \(causeOfFailedHandoff)",
             metadata: metadata)
     }
 
     private var causeOfFailedHandoff: String {
         if Task.isCancelled { return "the task that called run() was cancelled; call stop() to hand off first" }
-        guard voters.owedCount > 0, !engine.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
+        guard voters.pendingHandoffCount > 0, !engine.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
     /// The number of values in single-copy caches. The values of other caches have replicas on other peers.
-    private var valuesOnlyHere: Int {
+    private var unreplicatedValueCount: Int {
         engine.caches.all.filter { $0.options.copies == 1 }.reduce(0) { $0 + engine.store.usage(of: $1.index).entries }
     }
 
     /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
-    private func handOver(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
+    private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
         // The outgoing migrations are not known until there is a placement without this peer.
-        func isDone() -> Bool { cluster.routing.myIndex == nil && voters.owedCount == 0 && !engine.replicator.isNeededByOthers }
+        func isDone() -> Bool { cluster.routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers }
         func hasSuccessor() -> Bool { Self.mayHaveSuccessor(transport.view, others) }
         while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
             if hasSuccessor() {
                 await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
             } else {
-                let end = min(deadline, ClusterClock.monotonicNanoseconds + Self.nobodyLeftNanoseconds)
+                let end = min(deadline, ClusterClock.monotonicNanoseconds + Self.successorWaitNanoseconds)
                 guard await cluster.changes.wait(until: end, for: { isDone() || hasSuccessor() }) else { break }
             }
         }

@@ -168,7 +168,7 @@ extension CachePeer {
             invalidationGaps: cluster.counters.value(.invalidationGaps), sharersDisplaced: cluster.counters.value(.sharersDisplaced),
             journalEntries: engine.writes.journal.count, journalOverflows: cluster.counters.value(.journalOverflows),
             slotsUnsettled: slots.unsettled, slotsOwed: slots.owed, slotsDirty: slots.dirty,
-            slotsSilent: voters.silentCount, loadersRunning: engine.loaders.count,
+            slotsSilent: voters.nonVotingSlotCount, loadersRunning: engine.loaders.count,
             regions: (regions?.links ?? []).map { PeerSnapshot.Region($0.status) },
             peerRequests: cluster.counters.value(.peerRequests),
             peerErrors: cluster.counters.value(.peerErrors))
@@ -177,11 +177,11 @@ extension CachePeer {
     /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
     public var readiness: PeerReadiness {
         var reasons: [String] = []
-        let phase = cluster.life.now, routing = cluster.routing
+        let phase = cluster.life.currentPhase, routing = cluster.routing
         switch phase {
         case .idle: reasons.append("`run()` has not been called")
         case .starting: reasons.append("the peer is starting")
-        case .searching, .running, .alone: break
+        case .discovering, .running, .alone: break
         case .stopping: reasons.append("the peer is stopping")
         case .stopped: reasons.append("the peer has stopped")
         }
@@ -200,7 +200,7 @@ extension CachePeer {
         }
         switch transport.solitude {
         case nil:
-            guard case .searching = phase else { break }
+            guard case .discovering = phase else { break }
             reasons.append(
                 transport.isSearching
                     ? "only newly started peers have been found, so the search continues"
@@ -217,7 +217,7 @@ extension CachePeer {
         }
         let slots = engine.replicator.counts
         if slots.unsettled > 0 { reasons.append("\(slots.unsettled) slots are being fetched from other peers") }
-        let nonVoting = voters.silentCount
+        let nonVoting = voters.nonVotingSlotCount
         if nonVoting > 0 { reasons.append("this peer does not vote yet on \(nonVoting) slots of strict caches") }
         if slots.dirty > 0 { reasons.append("\(slots.dirty) slots have a replica that missed a write and has not been notified") }
         return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
@@ -226,7 +226,7 @@ extension CachePeer {
 
 extension PeerSnapshot.Region {
     init(_ status: RegionLink.Status) {
-        self.init(name: status.name, isReached: status.isReached, behindMilliseconds: status.behind, keysWaiting: status.waiting)
+        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.behind, keysWaiting: status.waiting)
     }
 }
 

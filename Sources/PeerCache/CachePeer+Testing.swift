@@ -8,7 +8,7 @@ extension CachePeer {
     }
 
     /// Starts a new peer as a single node that owns all keys and uses no network. A later ``run()`` only waits for it to stop.
-    package func beginAlone() {
+    package func startStandalone() {
         var record = MemberRecord(id: cluster.me, address: PeerAddress(host: configuration.bind.host, port: 0))
         record.name = configuration.identity.name
         let member = Member(record, status: .alive), me = record.id
@@ -41,11 +41,11 @@ extension CachePeer {
     /// Simulates a crash of the process. Cancel ``run()`` afterwards.
     package func kill() {
         cluster.life.kill()
-        transport.die()
+        transport.simulateCrash()
     }
 
     /// Partitions this peer from the peers at `addresses`. Call it on both sides. An empty list heals the partition.
-    package func cutOff(from addresses: [String]) { transport.cutOff(from: Set(addresses.compactMap { PeerAddress($0) })) }
+    package func partition(from addresses: [String]) { transport.cutOff(from: Set(addresses.compactMap { PeerAddress($0) })) }
 
     /// Whether ``run()`` has started the search for other peers.
     package var hasStarted: Bool { cluster.life.transport != nil }

@@ -32,13 +32,13 @@ public final class CachePeer: Service, Sendable {
     /// The number of refused loads that has been logged for each cache, and the time of the last warning.
     let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
     /// Generates a new peer ID.
-    let draw: @Sendable () -> PeerID
+    let makePeerID: @Sendable () -> PeerID
 
     /// The state that belongs to one peer ID. Each stream buffers one element, so repeated signals are coalesced until they are handled.
     struct Identity: Sendable {
         let transport: PeerTransport
         /// Signals that other peers had declared this peer dead, and that it has refuted this.
-        let returns: AsyncStream<Void>
+        let refutations: AsyncStream<Void>
         /// Signals that another process uses this peer's ID.
         let duplicates: AsyncStream<Void>
     }
@@ -49,17 +49,18 @@ public final class CachePeer: Service, Sendable {
 
     init(
         configuration: CachePeerConfiguration, me: PeerID, clock: ClusterClock = ClusterClock(),
-        draw: @escaping @Sendable () -> PeerID = { .random() }
+        makePeerID: @escaping @Sendable () -> PeerID = { .random() }
     ) throws {
         let validated = try configuration.validated(me: me)
-        (self.configuration, hashKey, self.draw) = (configuration, validated.hashKey, draw)
+        (self.configuration, hashKey, self.makePeerID) = (configuration, validated.hashKey, makePeerID)
         let store: ByteStore
         do { store = try ByteStore(limit: validated.storeBytes, policy: configuration.eviction.kind, shards: nil) } catch {
             throw PeerCacheError(.invalidConfiguration, "memory: \(error)", underlying: error)
         }
         let cluster = Cluster(
             name: configuration.cluster, me: me, isObserver: configuration.role == .observer, requestTimeout: configuration.requestTimeout,
-            valueBytesMax: validated.valueBytesMax, valueLimit: configuration.describeValueLimit(validated.valueBytesMax), clock: clock,
+            valueBytesMax: validated.valueBytesMax, valueLimitDescription: configuration.describeValueLimit(validated.valueBytesMax),
+            clock: clock,
             logger: configuration.logger)
         let engine = Engine(
             cluster: cluster, store: store, memoryBytes: configuration.memory.bytes, loadsMax: configuration.limits.loadsMax,
@@ -96,7 +97,7 @@ public final class CachePeer: Service, Sendable {
             everywhereValues, StatusServer(callers: callers) { [weak self] in self?.statusJSON },
         ]
         plugins.forEach(engine.plugins.add)
-        metrics.reporter?.announce(figures)
+        metrics.reporter?.announce(statistics)
     }
 
     static func identity(
@@ -118,7 +119,7 @@ public final class CachePeer: Service, Sendable {
                     (view()?.members ?? []).filter(\.status.isPresent).map { PeerEvent.Member($0.record) }
                 }
             })
-        return Identity(transport: transport, returns: returns, duplicates: duplicates)
+        return Identity(transport: transport, refutations: returns, duplicates: duplicates)
     }
 
     deinit { engine.caches.close() }
@@ -153,7 +154,8 @@ public final class CachePeer: Service, Sendable {
         register(
             name, codec, options,
             loader.map { loader in
-                ErasedLoader(tagNames(name), codec, comparesOld: false, decides: false) { key, _ in Loaded(try await loader(key)) }
+                ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: false) { key, _ in Loaded(try await loader(key))
+                }
             })
     }
 
@@ -164,7 +166,7 @@ public final class CachePeer: Service, Sendable {
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
         loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>
     ) -> Cache<Key, Value> {
-        register(name, codec, options, ErasedLoader(tagNames(name), codec, comparesOld: true, decides: true, loader))
+        register(name, codec, options, ErasedLoader(tagNames(name), codec, receivesOldValue: true, returnsLoaded: true, loader))
     }
 
     /// Registers a cache whose loader takes many keys at once, for queries like `WHERE id IN (…)`. It is otherwise like any other cache.
@@ -183,8 +185,10 @@ public final class CachePeer: Service, Sendable {
         loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
     ) -> Cache<Key, Value> {
         let countMax = max(1, min(batch, 10_000)), batcher = LoadBatcher(countMax: countMax, engine.batches, loader)
-        var erased = ErasedLoader(tagNames(name), codec, comparesOld: false, decides: true) { key, _ in try await batcher.load(key) }
-        (erased.batch, erased.batcher) = (countMax, batcher)
+        var erased = ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: true) { key, _ in
+            try await batcher.load(key)
+        }
+        (erased.batchSize, erased.batcher) = (countMax, batcher)
         return register(name, codec, options, erased)
     }
 
@@ -197,7 +201,7 @@ public final class CachePeer: Service, Sendable {
             key: String(reflecting: Key.self), value: String(reflecting: Value.self), codec: codec.name,
             isVersioned: codec.isVersioned, local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)])
         types.hasObjects = ValueType.hasObjects(Value.self)
-        return Cache(core: register(name, options: options, types: types, loader: loader), codec: codec)
+        return Cache(untyped: register(name, options: options, types: types, loader: loader), codec: codec)
     }
 
     /// Registers a cache that stores `Codable` values as JSON. Bytes, strings and buffers have their own overloads, which do not use JSON.

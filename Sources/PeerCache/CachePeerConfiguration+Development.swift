@@ -19,7 +19,7 @@ extension CachePeerConfiguration {
         var configuration = CachePeerConfiguration(cluster: cluster)
         let first = 17_600 + Int(publicHash(cluster) % 50) * developmentPeersMax
         configuration.bind = Endpoint(host: "127.0.0.1", port: first)
-        configuration.morePorts = UInt16(developmentPeersMax - 1)
+        configuration.fallbackPortCount = UInt16(developmentPeersMax - 1)
         configuration.discovery = .peers((0..<developmentPeersMax).map { "127.0.0.1:\(first + $0)" })
         return configuration
     }

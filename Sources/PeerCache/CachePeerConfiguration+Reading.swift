@@ -47,7 +47,7 @@ extension CachePeerConfiguration {
         try readSecurity(from: settings)
         if let bytes = try settings.bytes("memory") { memory = .bytes(bytes) }
         if let bytes = try settings.bytes("valueMax") { limits.valueBytesMax = bytes }
-        (names.memory, names.valueBytesMax) = (settings.spelled("memory"), settings.spelled("valueMax"))
+        (names.memory, names.valueBytesMax) = (settings.displayName("memory"), settings.displayName("valueMax"))
         tier = settings.text("tier", isSecret: true).map { .redis($0) }
         if let address = try settings.endpoint("admin") {
             admin = .init(port: address.port, host: address.host, token: try settings.secret("adminToken", byteOrderMark: .removed))
@@ -63,14 +63,14 @@ extension CachePeerConfiguration {
         let secret = try settings.secret("secret"), accepted = try settings.secret("acceptedSecret")
         let explicitHashKey = try settings.secret("hashKey"), certificates = try settings.certificates
         if accepted != nil {
-            let name = settings.spelled("acceptedSecretFile")
+            let name = settings.displayName("acceptedSecretFile")
             guard secret != nil, certificates == nil else {
-                throw Settings.problem(
-                    "\(name) is for rotating a shared secret; use it with \(settings.spelled("secretFile")), without TLS")
+                throw Settings.configurationError(
+                    "\(name) is for rotating a shared secret; use it with \(settings.displayName("secretFile")), without TLS")
             }
             guard explicitHashKey != nil else {
-                throw Settings.problem(
-                    "\(name) needs \(settings.spelled("hashKeyFile")), because keys must stay on their peers when the secret changes; "
+                throw Settings.configurationError(
+                    "\(name) needs \(settings.displayName("hashKeyFile")), because keys must stay on their peers when the secret changes; "
                         + "set it to the cluster's first secret, and keep it after the rotation")
             }
         }
@@ -86,7 +86,7 @@ extension Settings {
             switch text("role")?.lowercased() {
             case nil, "peer": return .peer
             case "proxy": return .observer
-            default: throw wrong("role", "write peer or proxy")
+            default: throw invalidValueError("role", "write peer or proxy")
             }
         }
     }
@@ -97,20 +97,21 @@ extension Settings {
             case (nil, nil): return .none
             case (_?, nil):
                 let addresses = list("peers"), advice = "write HOST:PORT,HOST:PORT, where 7600 is the usual port"
-                guard !addresses.isEmpty else { throw wrong("peers", advice) }
+                guard !addresses.isEmpty else { throw invalidValueError("peers", advice) }
                 for address in addresses { _ = try endpoint(address, of: "peers", advice: advice) }
                 return .peers(addresses)
             case (nil, let name?):
                 // Names that begin with an underscore are SRV records, which include the port.
                 if name.hasPrefix("_") {
                     guard name.utf8.count <= 253, PeerAddress.isHost(name) else {
-                        throw wrong("dns", "write the name of an SRV record without a port, in at most 253 bytes")
+                        throw invalidValueError("dns", "write the name of an SRV record without a port, in at most 253 bytes")
                     }
                     return .dns(service: name)
                 }
                 let address = try endpoint(name, of: "dns", advice: "write NAME:PORT, or the name of an SRV record, which begins with _")
                 return .dns(address.host, port: address.port)
-            case (_?, _?): throw Self.problem("both \(spelled("peers")) and \(spelled("dns")) are set; use only one of them")
+            case (_?, _?):
+                throw Self.configurationError("both \(displayName("peers")) and \(displayName("dns")) are set; use only one of them")
             }
         }
     }
@@ -121,11 +122,12 @@ extension Settings {
             let names = ["tlsCertificate", "tlsKey", "tlsRoots", "tlsNames"], given = names.compactMap { text($0) }
             guard !given.isEmpty else { return nil }
             if let missing = names.first(where: { text($0) == nil }) {
-                throw Self.problem("\(spelled(missing)) is missing: TLS needs all four of " + names.map(spelled).joined(separator: ", "))
+                throw Self.configurationError(
+                    "\(displayName(missing)) is missing: TLS needs all four of " + names.map(displayName).joined(separator: ", "))
             }
             // Later errors quote the paths, which would print the private key.
             if let name = names.first(where: { text($0)?.contains("-----BEGIN") == true }) {
-                throw Self.problem("\(spelled(name)) contains PEM data; write the data to a file and give its path")
+                throw Self.configurationError("\(displayName(name)) contains PEM data; write the data to a file and give its path")
             }
             return .mutualTLS(certificate: given[0], key: given[1], roots: given[2], names: list("tlsNames"))
         }
@@ -139,16 +141,17 @@ extension Settings {
                 let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(SettingText.trimmingWhitespace)
                 if pair.count == 2 { name = pair[0] }
                 let address = pair.last ?? "", advice = "write NAME=HOST:PORT, for example us=cache.us.example.com:7600"
-                guard !part.contains("@"), !name.isEmpty else { throw wrong("otherRegion", advice) }
+                guard !part.contains("@"), !name.isEmpty else { throw invalidValueError("otherRegion", advice) }
                 _ = try endpoint(address, of: "otherRegion", advice: advice)
                 addresses[name, default: []].append(address)
             }
             if addresses.isEmpty { return [:] }
             guard let localRegion = text("region") else {
-                throw Self.problem("\(spelled("otherRegion")) needs \(spelled("region")), the name that other regions use for this one")
+                throw Self.configurationError(
+                    "\(displayName("otherRegion")) needs \(displayName("region")), the name that other regions use for this one")
             }
             if addresses[localRegion] != nil {
-                throw wrong("otherRegion", "\(localRegion) is this region itself (\(spelled("region"))); leave it out")
+                throw invalidValueError("otherRegion", "\(localRegion) is this region itself (\(displayName("region"))); leave it out")
             }
             return addresses.mapValues { .peers($0) }
         }

@@ -15,7 +15,7 @@ public struct CachePeerConfiguration: Sendable {
     /// The address to listen on. Defaults to 127.0.0.1, port 7600. Port 0 lets the system choose a port.
     public var bind = Endpoint(host: "127.0.0.1", port: 7600)
     /// The number of following ports to try if `bind.port` is in use.
-    var morePorts: UInt16 = 0
+    var fallbackPortCount: UInt16 = 0
 
     /// The address at which other peers reach this one. It must not be a wildcard, and port 0 stands for the listening port. If nil, the
     /// peer advertises its listening address or, if that is a wildcard, the local address from which it reaches the other peers. That
@@ -55,12 +55,12 @@ public struct CachePeerConfiguration: Sendable {
 
     /// The resource limits that protect this peer from overload.
     public var limits = Limits()
-    package var names = Names()
+    package var names = SettingNames()
 
     /// The name, location and weight that this peer announces to the other peers.
     public var identity = Identity()
     /// The highest protocol version that this peer announces. Tests lower it to simulate an older release.
-    var versionHigh = MemberRecord.exactTags
+    var maxProtocolVersion = MemberRecord.exactTags
 
     /// How long a call waits for a response from another peer or for this peer to start, 10 ms...60 s. Defaults to 2 s. A call that may run
     /// a loader waits longer (`CacheOptions.loadTimeout`).
@@ -180,9 +180,9 @@ public struct CachePeerConfiguration: Sendable {
         let profile: GossipProfile
 
         /// Detects a failure in 5 to 6 s in small clusters, and in about 9 s with two or a hundred peers. Uses about 200 bytes/s per peer.
-        public static let standard = FailureDetection(profile: .p)
+        public static let standard = FailureDetection(profile: .standard)
         /// Detects a failure in about 3 s, or 5 s with a hundred peers. Sends twice as many messages.
-        public static let fast = FailureDetection(profile: .f)
+        public static let fast = FailureDetection(profile: .fast)
     }
 
     /// How a full store chooses what to evict. Expired entries are always evicted first.
@@ -263,7 +263,7 @@ public struct CachePeerConfiguration: Sendable {
     }
 
     /// The names that messages use for settings. A program with its own options overrides them with the names that its users know.
-    package struct Names: Sendable {
+    package struct SettingNames: Sendable {
         package var valueBytesMax = "`limits.valueBytesMax`"
         package var memory = "`memory`"
     }

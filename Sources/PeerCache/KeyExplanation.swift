@@ -48,7 +48,7 @@ extension KeyExplanation {
     /// Queries the key's replicas in order, starting with its owner, until one responds.
     init(of key: HashedKey, in cache: UntypedCache) async throws {
         let cluster = cache.cluster, routing = cluster.routing, deadline = cluster.makeDeadline()
-        let owner = routing.owner(key.hash), replicaIDs = routing.holders(key.hash, copies: cache.options.copies)
+        let owner = routing.owner(key.hash), replicaIDs = routing.replicas(key.hash, copies: cache.options.copies)
         let hasNearCopy = key.withView {
             cache.near.object(hash: key.hash, cache: cache.index.value, key: $0.bytes, nowMilliseconds: ClusterClock.monotonicMilliseconds)
                 != nil
@@ -62,7 +62,7 @@ extension KeyExplanation {
             let response =
                 replica == routing.me
                 ? .inspected(cache.inspect(key))
-                : await cluster.call(replica, cache.message(.inspect, key: key.bytes), patience: Patience(deadline))
+                : await cluster.call(replica, cache.message(.inspect, key: key.bytes), timeout: RequestTimeout(deadline))
             switch response {
             case .inspected(.stored(let stamp, let ttl)):
                 isHeld = true

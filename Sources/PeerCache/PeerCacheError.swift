@@ -87,5 +87,5 @@ extension PeerCacheError: CodedError {
     }
 
     /// Counts the failure of an operation in the cache's metrics, and converts the error.
-    static func reporting(_ error: any Error, in cache: UntypedCache) -> any Error { converting(cache.failed(error)) }
+    static func reporting(_ error: any Error, in cache: UntypedCache) -> any Error { converting(cache.recordFailure(error)) }
 }

@@ -1,5 +1,5 @@
 // This module implements the admin port, which serves the health probes, the metrics and the admin pages. `AdminServer` handles HTTP,
-// `AdminSite` routes each request, and `AdminPage` renders HTML from a `ClusterStatus`, which combines the `PeerStatus` of every member.
+// `AdminRouter` routes each request, and `AdminPage` renders HTML from a `ClusterStatus`, which combines the `PeerStatus` of every member.
 // The module has no access to a peer except through `AdminDataSource`.
 
 package import NIOCore
@@ -17,7 +17,7 @@ package protocol AdminDataSource: Sendable {
     /// Returns whether the keys of a cache must not appear on a page.
     func keysAreSecret(in cache: String) -> Bool
     /// Looks up a key without loading it.
-    func report(key: [UInt8], in cache: String) async throws(KeyProblem) -> KeyReport
+    func report(key: [UInt8], in cache: String) async throws(KeyLookupError) -> KeyReport
 }
 
 /// The result of a lookup on the key page. Its properties mirror those of the public `KeyExplanation`.
@@ -36,7 +36,7 @@ package struct KeyReport: Sendable {
     package var owner: String?
     package var replicas: [String]
     package var answeredBy: String?
-    package var isHeld: Bool
+    package var isStored: Bool
     package var stamp: String?
     package var ttlLeftMilliseconds: Int64?
     package var hasNearCopy: Bool
@@ -44,20 +44,20 @@ package struct KeyReport: Sendable {
     package var lastEvent: Event?
 
     package init(
-        slot: Int, owner: String? = nil, replicas: [String], answeredBy: String? = nil, isHeld: Bool, stamp: String? = nil,
+        slot: Int, owner: String? = nil, replicas: [String], answeredBy: String? = nil, isStored: Bool, stamp: String? = nil,
         ttlLeftMilliseconds: Int64? = nil, hasNearCopy: Bool, lastRead: ValueSource? = nil, lastEvent: Event? = nil
     ) {
-        (self.slot, self.owner, self.replicas, self.answeredBy, self.isHeld) = (slot, owner, replicas, answeredBy, isHeld)
+        (self.slot, self.owner, self.replicas, self.answeredBy, self.isStored) = (slot, owner, replicas, answeredBy, isStored)
         (self.stamp, self.ttlLeftMilliseconds, self.hasNearCopy, self.lastRead) = (stamp, ttlLeftMilliseconds, hasNearCopy, lastRead)
         self.lastEvent = lastEvent
     }
 }
 
 /// An error that explains why a key could not be looked up. The key page displays its message.
-package struct KeyProblem: Error, Sendable {
+package struct KeyLookupError: Error, Sendable {
     let message: String
 
     package init(message: String) { self.message = message }
 
-    package static let unknownCache = KeyProblem(message: "This peer has no cache with that name.")
+    package static let unknownCache = KeyLookupError(message: "This peer has no cache with that name.")
 }

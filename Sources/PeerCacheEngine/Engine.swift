@@ -17,7 +17,7 @@ package final class Engine: Sendable {
     package let loaders: TaskOwner, batches: TaskOwner
     package let hotKeys = HotKeys()
     private let tagForwarder: TagRemovalForwarder
-    private let lostOwners = LostOwners()
+    private let lostOwners = LostSlotTracker()
     private let loadsMax: Int
 
     /// - Parameter memoryBytes: The peer's total memory budget, of which the near cache and the queues get fixed shares.
@@ -38,7 +38,7 @@ package final class Engine: Sendable {
             isolationTimeout: isolationTimeout)
         replicator = Replicator(cluster: cluster, store: store, caches: caches, lease: lease, coherence: coherence, configuration: replica)
         pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memoryBytes / 16)
-        let copies = CopyTracker(cluster: cluster, replicator: replicator)
+        let copies = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
             cluster: cluster, lease: lease, copies: copies, pendingRemovals: pendingRemovals, bytesMax: memoryBytes / 64)
         writes = WriteTracking(copies: copies, journal: journal, gate: PlacementGate(clock: cluster.clock, caches: caches))
@@ -93,7 +93,7 @@ package final class Engine: Sendable {
 
     /// Cancels all background tasks, and prevents new ones from starting.
     package func cancelTasks() {
-        for tasks in [loaders, batches, callers.batchAnswers, cluster.tasks] { tasks.stop() }
+        for tasks in [loaders, batches, callers.batchTasks, cluster.tasks] { tasks.stop() }
         cluster.changes.notify()
     }
 
@@ -108,7 +108,7 @@ package final class Engine: Sendable {
 
 /// Groups the components that protect acknowledged writes while owners change or fail.
 package struct WriteTracking: Sendable {
-    package let copies: CopyTracker
+    package let copies: ReplicationTracker
     package let journal: WriteJournal
     package let gate: PlacementGate
     let fence = WriteFence()

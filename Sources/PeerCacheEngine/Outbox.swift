@@ -4,7 +4,7 @@ package struct Outbox: Sendable {
 
     /// A key that was written or removed.
     package struct Change: Sendable {
-        package let key: HeldKey
+        package let key: OwnedKey
         package let hash: UInt64
         /// The stamp of the latest change to the key.
         package var stamp: Stamp
@@ -12,17 +12,17 @@ package struct Outbox: Sendable {
         package var hashedKey: HashedKey { HashedKey(bytes: key.bytes, hash: hash) }
     }
     /// A cache that was cleared. All of its entries up to this stamp are invalid.
-    package struct Floor: Sendable {
+    package struct Clear: Sendable {
         package let cache: CacheIndex
         package var stamp: Stamp
     }
     /// The items that are sent together.
     package struct Batch: Sendable {
-        package var floors: [Floor] = []
+        package var clears: [Clear] = []
         package var changes: [Change] = []
-        package init(floors: [Floor] = [], changes: [Change] = []) { (self.floors, self.changes) = (floors, changes) }
+        package init(clears: [Clear] = [], changes: [Change] = []) { (self.clears, self.changes) = (clears, changes) }
 
-        package var isEmpty: Bool { floors.isEmpty && changes.isEmpty }
+        package var isEmpty: Bool { clears.isEmpty && changes.isEmpty }
 
         package var oldest: Stamp? { changes.map(\.stamp).min() }
 
@@ -30,23 +30,23 @@ package struct Outbox: Sendable {
 
         package func without(_ others: Batch?) -> Batch {
             guard let others, !others.isEmpty else { return self }
-            let keys = Set(others.changes.map(\.key)), caches = Set(others.floors.map(\.cache))  // Used only for lookups.
-            return Batch(floors: floors.filter { !caches.contains($0.cache) }, changes: changes.filter { !keys.contains($0.key) })
+            let keys = Set(others.changes.map(\.key)), caches = Set(others.clears.map(\.cache))  // Used only for lookups.
+            return Batch(clears: clears.filter { !caches.contains($0.cache) }, changes: changes.filter { !keys.contains($0.key) })
         }
     }
     private struct Pending<Value: Sendable>: Sendable {
         var value: Value
         /// Whether the item is part of a batch that is being sent.
-        var isOnItsWay = false
+        var isInFlight = false
         /// The number of writes that are stamped but not visible yet. Sending the key now would give the tier its previous value.
         var writes = 0
         var waiters: [Waiter] = []
     }
 
-    private var changes: [HeldKey: Pending<Change>] = [:]
-    private var floors: [CacheIndex: Pending<Floor>] = [:]
+    private var changes: [OwnedKey: Pending<Change>] = [:]
+    private var clears: [CacheIndex: Pending<Clear>] = [:]
     /// The keys to send, starting at index `next`.
-    private var queue: [HeldKey] = []
+    private var queue: [OwnedKey] = []
     private var next = 0
     private let bytesMax: Int
     private var bytes = 0
@@ -59,17 +59,17 @@ package struct Outbox: Sendable {
     /// - Parameter bytesMax: The memory limit for queued keys. Above it, the keys are replaced by requests to clear their caches.
     package init(bytesMax: Int) { self.bytesMax = bytesMax }
 
-    package var count: Int { changes.count + floors.count }
-    package var isEmpty: Bool { changes.isEmpty && floors.isEmpty }
+    package var count: Int { changes.count + clears.count }
+    package var isEmpty: Bool { changes.isEmpty && clears.isEmpty }
 
     /// The stamp of the oldest pending item, or `nil` if there is none. Only the latest change to each key counts. This is O(changes).
-    package var oldest: Stamp? { (changes.values.map(\.value.stamp) + floors.values.map(\.value.stamp)).min() }
+    package var oldest: Stamp? { (changes.values.map(\.value.stamp) + clears.values.map(\.value.stamp)).min() }
 
     /// The buckets that have pending changes, or all buckets if a clear is pending. This is O(changes).
-    package var buckets: BucketSet { floors.isEmpty ? BucketSet(changes.values.map { BucketIndex(hash: $0.value.hash) }) : .all }
+    package var buckets: BucketSet { clears.isEmpty ? BucketSet(changes.values.map { BucketIndex(hash: $0.value.hash) }) : .all }
 
     /// Returns whether a change to the key, or a clear of its cache, is pending.
-    package func covers(_ key: HeldKey) -> Bool { floors[key.cache] != nil || changes[key] != nil }
+    package func covers(_ key: OwnedKey) -> Bool { clears[key.cache] != nil || changes[key] != nil }
 
     // MARK: Queuing
 
@@ -77,7 +77,7 @@ package struct Outbox: Sendable {
     /// - Parameter isBegun: Whether the write is not visible yet. If so, the key is not sent until ``stored(_:)`` is called.
     /// - Returns: `false` if the queue overflowed, in which case the affected caches will be cleared instead.
     @discardableResult
-    package mutating func note(_ key: HeldKey, hash: UInt64, _ stamp: Stamp, isBegun: Bool = false) -> Bool {
+    package mutating func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isBegun: Bool = false) -> Bool {
         highest = max(highest, stamp)
         if let pending = changes[key] {
             changes[key]?.value.stamp = max(pending.value.stamp, stamp)
@@ -93,36 +93,36 @@ package struct Outbox: Sendable {
     }
 
     /// Allows a key to be sent, because a write that was queued with `isBegun` has become visible or was abandoned.
-    package mutating func stored(_ key: HeldKey) {
+    package mutating func stored(_ key: OwnedKey) {
         guard let pending = changes[key], pending.writes > 0 else { return }
         changes[key]?.writes -= 1
-        if pending.writes == 1, !pending.isOnItsWay { queue.append(key) }
+        if pending.writes == 1, !pending.isInFlight { queue.append(key) }
     }
 
     /// Queues a clear of all of a cache's entries up to a stamp.
     /// - Parameter keepsChanges: Whether the queued keys must still be sent, instead of being subsumed by the clear.
     package mutating func clear(_ cache: CacheIndex, upTo stamp: Stamp, keepsChanges: Bool = false) {
-        if let pending = floors[cache] {
-            floors[cache]?.value.stamp = max(pending.value.stamp, stamp)
+        if let pending = clears[cache] {
+            clears[cache]?.value.stamp = max(pending.value.stamp, stamp)
         } else {
-            floors[cache] = Pending(value: Floor(cache: cache, stamp: stamp))
+            clears[cache] = Pending(value: Clear(cache: cache, stamp: stamp))
         }
         if keepsChanges { return }
-        for (key, pending) in changes where key.cache == cache && pending.value.stamp <= stamp && !pending.isOnItsWay {
+        for (key, pending) in changes where key.cache == cache && pending.value.stamp <= stamp && !pending.isInFlight {
             bytes -= key.bytes.count + Self.overhead
             changes[key] = nil
-            floors[cache]?.waiters += pending.waiters
+            clears[cache]?.waiters += pending.waiters
         }
         queue = queue[next...].filter { changes[$0] != nil }
         next = 0
     }
 
     /// Registers a waiter to be called once all queued changes to the key are acknowledged. Returns `false` if none is pending.
-    package mutating func wait(for key: HeldKey, _ waiter: @escaping Waiter) -> Bool {
+    package mutating func wait(for key: OwnedKey, _ waiter: @escaping Waiter) -> Bool {
         if changes[key] != nil {
             changes[key]?.waiters.append(waiter)
-        } else if floors[key.cache] != nil {
-            floors[key.cache]?.waiters.append(waiter)
+        } else if clears[key.cache] != nil {
+            clears[key.cache]?.waiters.append(waiter)
         } else {
             return false
         }
@@ -131,26 +131,26 @@ package struct Outbox: Sendable {
 
     /// Registers a waiter to be called once the clear of a cache is acknowledged. Returns `false` if none is pending.
     package mutating func wait(for cache: CacheIndex, _ waiter: @escaping Waiter) -> Bool {
-        guard floors[cache] != nil else { return false }
-        floors[cache]?.waiters.append(waiter)
+        guard clears[cache] != nil else { return false }
+        clears[cache]?.waiters.append(waiter)
         return true
     }
 
     // MARK: Sending
 
     /// Returns the next batch to send. Clears go first, in their own batch, because later writes must be stored above their watermark.
-    package mutating func take() -> Batch {
+    package mutating func nextBatch() -> Batch {
         var batch = Batch()
-        for (cache, pending) in floors where !pending.isOnItsWay {
-            floors[cache]?.isOnItsWay = true
-            batch.floors.append(pending.value)
+        for (cache, pending) in clears where !pending.isInFlight {
+            clears[cache]?.isInFlight = true
+            batch.clears.append(pending.value)
         }
-        guard batch.floors.isEmpty else { return batch }
+        guard batch.clears.isEmpty else { return batch }
         while next < queue.count, batch.changes.count < Self.batchMax {
             let key = queue[next]
             next += 1
-            guard let pending = changes[key], !pending.isOnItsWay, pending.writes == 0 else { continue }
-            changes[key]?.isOnItsWay = true
+            guard let pending = changes[key], !pending.isInFlight, pending.writes == 0 else { continue }
+            changes[key]?.isInFlight = true
             batch.changes.append(pending.value)
         }
         if next == queue.count {
@@ -162,19 +162,19 @@ package struct Outbox: Sendable {
 
     /// Records that a batch was acknowledged. Items that changed while it was in flight are queued again.
     /// - Returns: The waiters of the completed items, which the caller must call.
-    package mutating func told(_ batch: Batch) -> [Waiter] {
+    package mutating func acknowledge(_ batch: Batch) -> [Waiter] {
         var waiters: [Waiter] = []
-        for pendingClear in batch.floors {
-            guard let pending = floors[pendingClear.cache] else { continue }
-            floors[pendingClear.cache]?.isOnItsWay = false
+        for pendingClear in batch.clears {
+            guard let pending = clears[pendingClear.cache] else { continue }
+            clears[pendingClear.cache]?.isInFlight = false
             guard pending.value.stamp == pendingClear.stamp else { continue }
             waiters += pending.waiters
-            floors[pendingClear.cache] = nil
+            clears[pendingClear.cache] = nil
         }
         for change in batch.changes {
             guard let pending = changes[change.key] else { continue }
             guard pending.value.stamp == change.stamp else {
-                changes[change.key]?.isOnItsWay = false
+                changes[change.key]?.isInFlight = false
                 queue.append(change.key)
                 continue
             }
@@ -186,10 +186,10 @@ package struct Outbox: Sendable {
     }
 
     /// Requeues a batch that was not acknowledged.
-    package mutating func putBack(_ batch: Batch) {
-        for pendingClear in batch.floors { floors[pendingClear.cache]?.isOnItsWay = false }
+    package mutating func requeue(_ batch: Batch) {
+        for pendingClear in batch.clears { clears[pendingClear.cache]?.isInFlight = false }
         for change in batch.changes where changes[change.key] != nil {
-            changes[change.key]?.isOnItsWay = false
+            changes[change.key]?.isInFlight = false
             queue.append(change.key)
         }
     }
@@ -201,9 +201,9 @@ package struct Outbox: Sendable {
             waiters += pending.waiters
             changes[key]?.waiters = []
         }
-        for (cache, pending) in floors where !pending.waiters.isEmpty {
+        for (cache, pending) in clears where !pending.waiters.isEmpty {
             waiters += pending.waiters
-            floors[cache]?.waiters = []
+            clears[cache]?.waiters = []
         }
         return waiters
     }

@@ -8,7 +8,7 @@ package protocol Plugin: Sendable {
     func drain() async
     func handle(_ event: PluginEvent)
     /// Handles a request on its connection's event loop, or returns `false` if the request is not meant for this plug-in.
-    func answer(_ message: IncomingMessage) -> Bool
+    func handleRequest(_ message: IncomingMessage) -> Bool
 }
 
 extension Plugin {
@@ -16,17 +16,17 @@ extension Plugin {
     package func run() async {}
     package func drain() async {}
     package func handle(_: PluginEvent) {}
-    package func answer(_: IncomingMessage) -> Bool { false }
+    package func handleRequest(_: IncomingMessage) -> Bool { false }
 }
 
 /// An event that the engine sends to all plug-ins.
 package enum PluginEvent {
     /// Sent every 100 ms.
     case tick
-    /// Requests are about to be routed by a new placement. `didPlace` always follows.
-    case willPlace(Routing)
+    /// Requests are about to be routed by a new placement. `didChangePlacement` always follows.
+    case willChangePlacement(Routing)
     /// A new routing has been published. The `moved` slots have different owners than in `before`.
-    case didPlace(Routing, before: Placement, moved: [Slot])
+    case didChangePlacement(Routing, before: Placement, moved: [Slot])
     /// A connection has opened, and messages posted now arrive before all requests. This event is sent twice for each connection.
     case connectionOpened(PeerConnection)
     /// The peer continues under a new id, with an empty store.
@@ -52,9 +52,9 @@ package protocol WriteObserver: Sendable {
     /// Whether ``began(_:hash:_:)`` and ``stored(_:)`` are to be called for a write at the key's owner.
     func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool
     /// A write has been stamped but is not visible yet. This runs under the store's lock.
-    func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp)
+    func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
     /// A write that was passed to `began` has become visible or was abandoned.
-    func stored(_ key: HeldKey)
+    func stored(_ key: OwnedKey)
     /// This peer has received a write as a replica.
     func replicated(_ hash: UInt64)
     /// The values with one of the tags, or all values if `tags` is `nil`, have been removed on all members.
@@ -70,11 +70,11 @@ extension WriteObserver {
 /// An external store behind one cache. The owner of a key reads it before running the loader.
 package protocol BackingStore: AnyObject, WriteObserver {
     /// Looks up a key that no peer has, and fills the cache with its value under the lease.
-    func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: Lease) async -> ReadThrough
+    func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough
     /// Queues a loaded value to be written to the store.
-    func writeBehind(_ key: HeldKey, hash: UInt64, _ stamp: Stamp)
+    func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
     /// Calls `next` once all writes of the key have reached the store, or the store is unreachable.
-    func whenWritten(_ key: HeldKey, _ next: @escaping @Sendable () -> Void)
+    func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable () -> Void)
     /// Invalidates the cache's entries up to a stamp, and calls `next` when the store has recorded that or is unreachable.
     func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void)
 }
@@ -83,11 +83,11 @@ package protocol BackingStore: AnyObject, WriteObserver {
 package enum ReadThrough: Sendable {
     case found(LoadedValue)
     /// The store has no value for the key.
-    case nothing
+    case miss
     /// The store was not asked, did not answer, or has a stale value.
     case unknown
 
-    var isNothing: Bool { if case .nothing = self { true } else { false } }
+    var isNothing: Bool { if case .miss = self { true } else { false } }
 }
 
 /// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.

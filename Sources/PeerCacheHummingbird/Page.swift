@@ -9,21 +9,21 @@ final class Page: Sendable {
     /// The response, whose body is a single buffer.
     let response: Response
     let body: ByteBuffer
-    let terms: Terms
+    let policy: CachePolicy
     /// The cluster time at which the response was generated, in milliseconds since 1970.
-    let made: UInt64
-    /// The ``Visit/scheme`` of the request that the page was made for, or nil if an earlier version of PeerCache stored it.
+    let generatedAt: UInt64
+    /// The ``RequestDirectives/scheme`` of the request that the page was made for, or nil if an earlier version of PeerCache stored it.
     let scheme: String?
     /// The entity tag, without the `W/` prefix of a weak tag.
     let tag: Substring
     let lastModified: HTTPDate?
     /// The response with its `Age` and `Cache-Status` headers, which is rebuilt when the age in seconds changes.
-    private let aged: Lock<(seconds: UInt64, response: Response)>
+    private let responseWithAge: Lock<(seconds: UInt64, response: Response)>
 
     var status: HTTPResponse.Status { response.status }
 
     /// Creates a page. It removes hop-by-hop headers from `fields`, and adds an `ETag` to a 200 response that has none.
-    init(status: HTTPResponse.Status, fields: HTTPFields, body: ByteBuffer, terms: Terms, made: UInt64, scheme: String?) {
+    init(status: HTTPResponse.Status, fields: HTTPFields, body: ByteBuffer, policy: CachePolicy, generatedAt: UInt64, scheme: String?) {
         var fields = fields
         // Remove the hop-by-hop headers (RFC 9111, section 3.1) and the headers that are added when the page is sent.
         fields.removeAll { field in
@@ -39,31 +39,31 @@ final class Page: Sendable {
         let response = Response(status: status, headers: fields, body: ResponseBody(byteBuffer: body))
         self.response = response
         self.body = body
-        self.terms = terms
-        self.made = made
+        self.policy = policy
+        self.generatedAt = generatedAt
         self.scheme = scheme
-        tag = (fields[.eTag] ?? "")[...].withoutWeakness
+        tag = (fields[.eTag] ?? "")[...].withoutWeakPrefix
         lastModified = fields[.lastModified].flatMap(HTTPDate.init)
-        aged = Lock((.max, response))
+        responseWithAge = Lock((.max, response))
     }
 
     /// Returns the response for a request. Pass nil for `now` if the page was just generated for this request.
-    func answer(to request: Request, _ visit: Visit, now: UInt64?) -> Response {
+    func makeResponse(to request: Request, _ visit: RequestDirectives, now: UInt64?) -> Response {
         var answer = response
         if let now {
             let seconds = age(now) / 1000
-            answer = aged.withLock { aged in
+            answer = responseWithAge.withLock { aged in
                 if aged.seconds != seconds {
                     aged.seconds = seconds
                     aged.response.headers[.age] = String(seconds)
                     // A negative value means that the page is stale.
-                    let left = Int64(terms.freshMilliseconds / 1000) - Int64(seconds)
+                    let left = Int64(policy.freshMilliseconds / 1000) - Int64(seconds)
                     aged.response.headers[values: .cacheStatus] = response.headers[values: .cacheStatus] + ["PeerCache; hit; ttl=\(left)"]
                 }
                 return aged.response
             }
         }
-        if visit.has(self, request) {
+        if visit.isNotModified(self, request) {
             answer.headers.removeAll { $0.name == .contentType || $0.name == .contentEncoding }
             return Response(status: .notModified, headers: answer.headers)
         }
@@ -71,19 +71,19 @@ final class Page: Sendable {
     }
 
     /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, only redirects are withheld.
-    func matchesScheme(of visit: Visit) -> Bool { scheme.map { $0 == visit.scheme } ?? (status.kind != .redirection) }
+    func matchesScheme(of visit: RequestDirectives) -> Bool { scheme.map { $0 == visit.scheme } ?? (status.kind != .redirection) }
 
-    private func age(_ now: UInt64) -> UInt64 { now > made ? now - made : 0 }
+    private func age(_ now: UInt64) -> UInt64 { now > generatedAt ? now - generatedAt : 0 }
 
     /// Whether the page is fresh or within its stale-while-revalidate window.
-    func isUsable(_ now: UInt64) -> Bool { age(now) <= terms.freshMilliseconds + terms.staleMilliseconds }
+    func isUsable(_ now: UInt64) -> Bool { age(now) <= policy.freshMilliseconds + policy.staleWhileRevalidateMilliseconds }
 
     /// Returns a copy of the page to serve instead of an error, or nil if its stale-if-error window has passed.
-    func standIn(_ now: UInt64) -> Page? {
-        guard age(now) <= terms.freshMilliseconds + terms.errorMilliseconds else { return nil }
-        var terms = terms
-        terms.staleMilliseconds = max(terms.staleMilliseconds, terms.errorMilliseconds)
-        return Page(status: status, fields: response.headers, body: body, terms: terms, made: made, scheme: scheme)
+    func staleIfError(_ now: UInt64) -> Page? {
+        guard age(now) <= policy.freshMilliseconds + policy.staleIfErrorMilliseconds else { return nil }
+        var terms = policy
+        terms.staleWhileRevalidateMilliseconds = max(terms.staleWhileRevalidateMilliseconds, terms.staleIfErrorMilliseconds)
+        return Page(status: status, fields: response.headers, body: body, policy: terms, generatedAt: generatedAt, scheme: scheme)
     }
 }
 #endif

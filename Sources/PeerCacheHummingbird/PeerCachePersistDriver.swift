@@ -35,11 +35,11 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// - Parameter expires: The time to live. If nil, the `ttl` option applies, so by default the value never expires.
     /// - Throws: `PersistError.duplicate` if the key already has a value.
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
-        let bytes = try encode(value), storageKeys = try await Places(key, cache)
-        guard try await !isHeld(storageKeys.other) else { throw PersistError.duplicate }
-        try await cache.change(storageKeys.own) { held in
+        let bytes = try encode(value), storageKeys = try await StorageKeys(key, cache)
+        guard try await !hasValue(storageKeys.alternative) else { throw PersistError.duplicate }
+        try await cache.change(storageKeys.primary) { held in
             guard held == nil else { throw PersistError.duplicate }
-            return (isOver(expires) ? .keep : .store(bytes, ttl: expires), ())
+            return (expiresImmediately(expires) ? .keep : .store(bytes, ttl: expires), ())
         }
     }
 
@@ -50,23 +50,23 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value gets the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value)
-        if isOver(expires) { return try await remove(key: key) }
-        let storageKeys = try await Places(key, cache)
+        if expiresImmediately(expires) { return try await remove(key: key) }
+        let storageKeys = try await StorageKeys(key, cache)
         if let expires {
-            if storageKeys.isPlain, try await !isHeld(storageKeys.hashed) {
+            if storageKeys.isPlain, try await !hasValue(storageKeys.hashed) {
                 return try await cache.set(storageKeys.plain, bytes, ttl: expires)
             }
-            let hasPlain = try await isHeld(storageKeys.plain)
+            let hasPlain = try await hasValue(storageKeys.plain)
             try await cache.set(storageKeys.hashed, bytes, ttl: expires)
             if hasPlain { try await cache.remove(storageKeys.plain) }
             return
         }
-        for storageKey in [storageKeys.other, storageKeys.own] {
+        for storageKey in [storageKeys.alternative, storageKeys.primary] {
             if try await cache.change(storageKey, { held in (held == nil ? .keep : .replace(bytes), held != nil) }) { return }
         }
         // Let this read throw if no replica responds, because ignoring the error could undo a logout.
-        guard try await cache.get(storageKeys.removal) == nil else { return }
-        try await cache.change(storageKeys.own) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
+        guard try await cache.get(storageKeys.removalMarker) == nil else { return }
+        try await cache.change(storageKeys.primary) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
 
     /// Returns the value of a key, or nil if it is missing or has expired.
@@ -79,17 +79,17 @@ public struct PeerCachePersistDriver: PersistDriver {
     public func getWithTTL<Object: Codable & Sendable>(
         key: String, as type: Object.Type
     ) async throws -> (object: Object, ttl: Duration?)? {
-        guard key.utf8.count <= Self.keyBytesMax, let held = try await find(Places(key, cache)) else { return nil }
+        guard key.utf8.count <= Self.keyBytesMax, let held = try await find(StorageKeys(key, cache)) else { return nil }
         do { return (try ValueCodec<Object>.json.decode(held.value), held.ttl) } catch { throw PersistError.invalidConversion }
     }
 
     /// Removes a key if it is present.
     public func remove(key: String) async throws {
         guard key.utf8.count <= Self.keyBytesMax else { return }
-        let storageKeys = try await Places(key, cache)
+        let storageKeys = try await StorageKeys(key, cache)
         // Write the removal marker first. Errors are ignored, because the value must be removed regardless.
         if let ttl = try? await find(storageKeys)?.ttl {
-            try? await cache.set(storageKeys.removal, ByteBuffer(), ttl: min(ttl, .seconds(600)))
+            try? await cache.set(storageKeys.removalMarker, ByteBuffer(), ttl: min(ttl, .seconds(600)))
         }
         try await cache.remove(storageKeys.plain)
         try await cache.remove(storageKeys.hashed)
@@ -98,7 +98,7 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// The maximum key length. Clients can send longer keys in a cookie, and those are treated as missing.
     private static let keyBytesMax = 1024
 
-    private func find(_ storageKeys: Places) async throws -> ByteCache.Held? {
+    private func find(_ storageKeys: StorageKeys) async throws -> ByteCache.Entry? {
         var unreachableError: PeerCacheError?
         // Check the hashed key again at the end, because the value may have moved there in the meantime.
         for storageKey in [storageKeys.hashed, storageKeys.plain, storageKeys.hashed] {
@@ -112,14 +112,14 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     /// Checks whether the alternative location of a key has a value before a write. That location is almost always empty, so it counts as
     /// empty if no replica responds, and the write proceeds.
-    private func isHeld(_ storageKey: [UInt8]) async throws -> Bool {
+    private func hasValue(_ storageKey: [UInt8]) async throws -> Bool {
         do { return try await cache.get(storageKey) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
         }
     }
 
     /// Whether a value would expire immediately, in which case it is not stored.
-    private func isOver(_ expires: Duration?) -> Bool { expires.map { $0 <= .zero } ?? false }
+    private func expiresImmediately(_ expires: Duration?) -> Bool { expires.map { $0 <= .zero } ?? false }
 
     private func encode<Object: Codable & Sendable>(_ value: Object) throws -> ByteBuffer {
         do { return try ValueCodec<Object>.json.encode(value) } catch {
@@ -132,11 +132,11 @@ public struct PeerCachePersistDriver: PersistDriver {
 /// version is in the cluster, new values use the plain key so that it can find them. Afterwards they use the hash. A value under its plain
 /// key stays valid, and moves to the hash with the next write that has an expiry. It never moves back, so two instances that notice the end
 /// of the upgrade at different times cannot remove each other's writes.
-private struct Places {
+private struct StorageKeys {
     let hashed: [UInt8]
     let plain: [UInt8]
     /// The key of the marker that records the removal of a value with an expiry.
-    let removal: [UInt8]
+    let removalMarker: [UInt8]
     /// Whether new values are stored under the plain key.
     let isPlain: Bool
 
@@ -144,12 +144,12 @@ private struct Places {
         plain = Array(key.utf8)
         let hash = Cryptography.sha256(plain)
         // These prefix bytes never occur in UTF-8, so a client cannot pass a hash as a session ID.
-        (hashed, removal) = ([0xFF] + hash, [0xFE] + hash)
-        isPlain = try await cache.meetsPlainKeys()
+        (hashed, removalMarker) = ([0xFF] + hash, [0xFE] + hash)
+        isPlain = try await cache.hasMemberWithPlainKeys()
     }
 
     /// The key under which new values are stored.
-    var own: [UInt8] { isPlain ? plain : hashed }
-    var other: [UInt8] { isPlain ? hashed : plain }
+    var primary: [UInt8] { isPlain ? plain : hashed }
+    var alternative: [UInt8] { isPlain ? hashed : plain }
 }
 #endif

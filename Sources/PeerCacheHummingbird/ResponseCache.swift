@@ -14,7 +14,7 @@ public import PeerCache
 /// router.add(middleware: ResponseCacheMiddleware(pages))
 /// ```
 public struct ResponseCache: Sendable {
-    let pages: Cache<String, Kept>
+    let pages: Cache<String, CachedResponse>
     let options: CacheOptions
     let bodyBytesMax: Int
     private let peer: CachePeer
@@ -37,7 +37,7 @@ public struct ResponseCache: Sendable {
         options.ttl = nil
         if options.staleFor > .zero, options.softTimeout == nil { options.softTimeout = .zero }
         options.memoryMax = options.memoryMax ?? .bytes(max(1 << 20, peer.snapshot().storeBytesMax / 2))
-        pages = peer.cache(name, key: String.self, value: Kept.self, codec: .kept, options: options)
+        pages = peer.cache(name, key: String.self, value: CachedResponse.self, codec: .cachedResponse, options: options)
     }
 
     /// Removes the page for a URL, with all its variants, on all instances. Near caches can serve it for a few more milliseconds.
@@ -84,15 +84,15 @@ public struct ResponseCache: Sendable {
     }
 
     /// The URLs whose handlers this task is running, by cache name. This keeps nested middleware from waiting for its own load.
-    @TaskLocal private static var asked: [String: [String]] = [:]
+    @TaskLocal private static var urlsInProgress: [String: [String]] = [:]
 
-    func isAsked(_ address: String) -> Bool { Self.asked[pages.name]?.contains(address) ?? false }
+    func isInProgress(_ address: String) -> Bool { Self.urlsInProgress[pages.name]?.contains(address) ?? false }
 
     /// Calls the handler while the URL is marked as in progress for this task.
-    func asking(_ address: String, _ handler: () async throws -> Response) async throws -> Response {
-        var asked = Self.asked
+    func withURLInProgress(_ address: String, _ handler: () async throws -> Response) async throws -> Response {
+        var asked = Self.urlsInProgress
         asked[pages.name, default: []].append(address)
-        return try await Self.$asked.withValue(asked) { try await handler() }
+        return try await Self.$urlsInProgress.withValue(asked) { try await handler() }
     }
 }
 

@@ -18,13 +18,13 @@ public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware
         _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
     ) async throws -> Response {
         let address = ResponseCache.key(request.head.authority ?? "", request.head.path ?? "")
-        guard let visit = Visit(request), let address, !cache.isAsked(address) else {
+        guard let visit = RequestDirectives(request), let address, !cache.isInProgress(address) else {
             let response = try await next(request, context)
             await cache.removeChanged(by: request, response)
             return response
         }
-        return try await cache.answer(request, visit, address) { request in
-            var response = try await cache.asking(address) { try await next(request, context) }
+        return try await cache.respond(request, visit, address) { request in
+            var response = try await cache.withURLInProgress(address) { try await next(request, context) }
             // Hummingbird's compression middleware does not set `Vary` itself.
             if response.headers.contains(.contentEncoding), !response.headers.vary.contains(.acceptEncoding) {
                 response.headers[values: .vary].append("Accept-Encoding")

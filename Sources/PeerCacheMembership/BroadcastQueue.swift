@@ -3,17 +3,17 @@ internal import PeerCacheCore
 /// The updates that `GossipMachine` still has to gossip, at most one per member. The least-sent go first, then the most important.
 struct BroadcastQueue: Sendable {
     struct Item: Sendable {
-        var claim: MemberClaim
+        var update: MemberUpdate
         var sends = 0
     }
     /// The sort key that determines the send order.
     private struct Rank: Comparable, Sendable {
         var sends: Int
-        var gravity: Int
+        var priority: Int
         var id: PeerID
 
         static func < (left: Rank, right: Rank) -> Bool {
-            (left.sends, left.gravity, left.id) < (right.sends, right.gravity, right.id)
+            (left.sends, left.priority, left.id) < (right.sends, right.priority, right.id)
         }
     }
     private var items = SortedMap<PeerID, Item>()
@@ -22,11 +22,11 @@ struct BroadcastQueue: Sendable {
     var isEmpty: Bool { items.isEmpty }
 
     /// Replaces the member's queued update. If the replaced update carried a record, so does the new one, because some peers may lack it.
-    mutating func add(_ update: MemberClaim, record: MemberRecord) {
-        var item = Item(claim: update)
+    mutating func add(_ update: MemberUpdate, record: MemberRecord) {
+        var item = Item(update: update)
         if let old = items[update.id] {
             order[Self.rank(old)] = nil
-            if old.claim.record != nil, item.claim.record == nil { item.claim.record = record }
+            if old.update.record != nil, item.update.record == nil { item.update.record = record }
         }
         items[update.id] = item
         order[Self.rank(item)] = true
@@ -40,11 +40,11 @@ struct BroadcastQueue: Sendable {
 
     /// Returns up to `countMax` updates that fit into `bytes`, adds `receivers` to their send counts, and removes those that reach
     /// `sendsMax`. Updates that do not fit stay queued, and the first is returned regardless of its size. O(claims · count).
-    mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberClaim] {
+    mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberUpdate] {
         guard !items.isEmpty else { return [] }
-        var chosen: [Rank] = [], updates: [MemberClaim] = [], left = bytes, skipped = 0
+        var chosen: [Rank] = [], updates: [MemberUpdate] = [], left = bytes, skipped = 0
         for rank in order.keys {
-            guard let update = items[rank.id]?.claim else { continue }
+            guard let update = items[rank.id]?.update else { continue }
             let size = update.encodedBytesBound
             if size > left, !updates.isEmpty {
                 skipped += 1
@@ -74,12 +74,12 @@ struct BroadcastQueue: Sendable {
 
     private static func rank(_ item: Item) -> Rank {
         let priority =
-            switch item.claim.status {
+            switch item.update.status {
             case .dead: 0
             case .suspect: 1
             case .leaving, .left: 2
             case .alive: 3
             }
-        return Rank(sends: item.sends, gravity: priority, id: item.claim.id)
+        return Rank(sends: item.sends, priority: priority, id: item.update.id)
     }
 }

@@ -37,16 +37,16 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// The number of confirmations that reduce the suspicion timeout to its minimum, 0...16.
     package var confirmations = 2
     /// The interval and the maximum number of challenges that a peer sends to a member that it suspects.
-    package var pushEvery: Duration = .milliseconds(400)
-    package var pushesMax = 8
+    package var challengeInterval: Duration = .milliseconds(400)
+    package var challengesMax = 8
     /// The number of final challenges before a member is declared dead, their interval, and the total time to wait for a response.
-    package var verifyChallenges = 4
-    package var verifyEvery: Duration = .milliseconds(100)
-    package var verifyWait: Duration = .milliseconds(400)
+    package var finalChallenges = 4
+    package var finalChallengeInterval: Duration = .milliseconds(100)
+    package var finalChallengeTimeout: Duration = .milliseconds(400)
     /// If a member sent a frame within this time, it is challenged before a report of its death is applied.
-    package var freshFor: Duration = .seconds(1)
+    package var recentFrameWindow: Duration = .seconds(1)
     /// If an input arrives more than this long after a deadline, the process is assumed to have been paused.
-    package var latenessMin: Duration = .milliseconds(200)
+    package var pauseThreshold: Duration = .milliseconds(200)
 
     // MARK: Dissemination
 
@@ -56,7 +56,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// Each update is sent this factor (1...100) × ⌈log10(N + 1)⌉ times.
     package var sendsFactor = 4
     /// The byte limits for the updates in a probe message, and in a gossip round to one member. Each is 256 bytes...32 KiB.
-    package var claimBytesMax = 1_200
+    package var piggybackBytesMax = 1_200
     package var roundBytesMax = 8_192
 
     // MARK: Member table
@@ -78,8 +78,8 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var watchers = 12
     /// The upper bound of the random delay before the first attempt to reconnect.
     package var redialJitter: Duration = .milliseconds(20)
-    package var caseDialEvery: Duration = .milliseconds(100)
-    package var caseDialLimit: Duration = .milliseconds(250)
+    package var crashVoteDialInterval: Duration = .milliseconds(100)
+    package var crashVoteDialTimeout: Duration = .milliseconds(250)
     /// The number of consecutive rejected connection attempts that a watcher needs before it votes, 2...100.
     package var rejectionsMin = 3
     /// The minimum time between the first and the last of those rejections. A cluster of two uses `rejectionSpanOfTwo`.
@@ -87,9 +87,9 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var rejectionSpanOfTwo: Duration = .seconds(1)
     package var voteValidFor: Duration = .seconds(2)
     /// How long an objection prevents another crash vote on the same member.
-    package var objectionRest: Duration = .seconds(30)
+    package var objectionCooldown: Duration = .seconds(30)
     /// The maximum number of concurrent crash votes, 1...4,096.
-    package var casesMax = 64
+    package var crashVotesMax = 64
 
     // MARK: Connections
 
@@ -98,7 +98,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// The idle timeout for all other connections.
     package var idleAfter: Duration = .seconds(300)
     /// The timeout for one dial, including the handshake, 1 ms...1 min.
-    package var dialLimit: Duration = .seconds(2)
+    package var dialTimeout: Duration = .seconds(2)
     /// The maximum number of dials in flight, 1...4,096.
     package var dialsMax = 64
     /// The maximum number of dials in flight to discovered addresses that belong to no known member, 1...`dialsMax`.
@@ -116,14 +116,14 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var resolveEveryPartial: Duration = .seconds(15)
     package var resolveEvery: Duration = .seconds(60)
     /// Whether discovery is expected to list this peer's own address once it has caught up with newly started peers.
-    package var isListed = false
+    package var expectsOwnAddressInDiscovery = false
     /// How long a peer searches for others before it assumes that there are none, even if some discovered addresses are still untried.
     package var searchMax: Duration = .seconds(10)
     /// How long a discovery result that omits this peer is treated as possibly stale. CoreDNS caches responses for 30 s, and a node-local
     /// cache adds another 5 s.
     package var unlistedMax: Duration = .seconds(40)
     /// How long a foreign address is skipped before it is dialled again.
-    package var foreignRest: Duration = .seconds(60)
+    package var foreignCooldown: Duration = .seconds(60)
     /// The minimum interval between two warnings about the same problem.
     package var warningEvery: Duration = .seconds(600)
     /// The interval between dials to a random dead member, with 10 % jitter. `retryEverySlow` applies once it has been dead for 10 minutes.
@@ -137,15 +137,15 @@ package struct GossipConfiguration: Hashable, Sendable {
 /// A preset for the timers of `GossipConfiguration`. See Membership.md, "Timers".
 package enum GossipProfile: String, Hashable, Sendable {
     /// The standard profile, which is the default.
-    case p
+    case standard
     /// The fast profile, which halves the probe period at the cost of more traffic.
-    case f
+    case fast
 }
 
 extension GossipConfiguration {
     package init(profile: GossipProfile) {
         self.init()
-        guard profile == .f else { return }
+        guard profile == .fast else { return }
         period = .milliseconds(500)
         pingsAt = [.zero, .milliseconds(70), .milliseconds(140)]
         relaysAt = .milliseconds(200)

@@ -12,12 +12,12 @@ extension GossipMachine {
     /// A member that has been dead for longer than this is retried only if discovery still lists its address.
     private static let unlistedRetryFor = Duration.seconds(3_600)
     /// A member counts as recently dead for this long, during which retries happen every second.
-    private static let youngFor = Duration.seconds(10)
+    private static let recentDeathWindow = Duration.seconds(10)
     private static let dialBacks = 2
 
     private func hasWarned(_ warning: Warning) -> Bool { warnings[warning].map { now - $0 < configuration.warningEvery } ?? false }
 
-    mutating func mayWarn(_ warning: Warning) -> Bool {
+    mutating func shouldWarn(_ warning: Warning) -> Bool {
         if hasWarned(warning) { return false }
         if warnings.count >= Self.warningsMax {
             warnings.removeAll { _, at in now - at >= configuration.warningEvery }
@@ -30,17 +30,17 @@ extension GossipMachine {
     // MARK: Address reuse
 
     /// Challenges the other members at `address` because `peer` responded there. They are declared dead unless they respond.
-    mutating func meet(_ peer: PeerID, at address: PeerAddress) {
+    mutating func challengeOtherMembers(_ peer: PeerID, at address: PeerAddress) {
         if configuration.isObserver { return }
         for member in members.values where member.record.address == address && member.status.isPresent {
             let id = member.record.id
             if id == peer || id == me.id || hasWarned(.conflict(id)) { continue }
-            doubt(member, replacedBy: peer)
+            startFinalChallenges(member, replacedBy: peer)
         }
     }
 
     /// Dials the other members that advertise the same address as `peer`, because a record alone does not prove that they are gone.
-    mutating func claimAddress(_ address: PeerAddress, _ peer: PeerID) {
+    mutating func verifyAddressOwners(_ address: PeerAddress, _ peer: PeerID) {
         for member in members.values where member.record.address == address && member.status.isPresent {
             if member.record.id != peer, member.record.id != me.id { dialFresh(member.record.id) }
         }
@@ -51,7 +51,7 @@ extension GossipMachine {
         let other =
             successor
             ?? members.values.first { $0.status.isPresent && $0.record.id != old.id && $0.record.address == old.address }?.record.id
-        if let other, mayWarn(.conflict(old.id)) { emit(.addressConflict(old.id, other)) }
+        if let other, shouldWarn(.conflict(old.id)) { emit(.addressConflict(old.id, other)) }
     }
 
     // MARK: Advertised address
@@ -60,7 +60,7 @@ extension GossipMachine {
     mutating func dialBack(_ record: MemberRecord) {
         guard dials.count < configuration.dialsMax, canDial(record.address) else { return }
         links.change(record.id) { $0.dialBacks += 1 }
-        startDial(to: record.address, .dialBack(record.id), expecting: record.id, limit: configuration.dialLimit)
+        startDial(to: record.address, .dialBack(record.id), expecting: record.id, limit: configuration.dialTimeout)
     }
 
     mutating func dialBackFailed(_ peer: PeerID, _ address: PeerAddress) {
@@ -71,8 +71,8 @@ extension GossipMachine {
         post(.unreachable(address), to: peer)
     }
 
-    mutating func heardUnreachable(_ address: PeerAddress) {
-        if address == me.address, mayWarn(.unreachable) { emit(.addressUnreachable(address)) }
+    mutating func handleUnreachable(_ address: PeerAddress) {
+        if address == me.address, shouldWarn(.unreachable) { emit(.addressUnreachable(address)) }
     }
 
     // MARK: Dead members
@@ -89,22 +89,22 @@ extension GossipMachine {
             let diedAt = HybridLogicalClock.milliseconds(of: min(now.hlc, member.since))
             let age = Duration.milliseconds(Int64(clamping: now.clusterMilliseconds - diedAt))
             if age >= configuration.retryFastFor, !includesOld { continue }
-            if age >= Self.unlistedRetryFor, !places.isEmpty, places[member.record.address] == nil { continue }
+            if age >= Self.unlistedRetryFor, !seeds.isEmpty, seeds[member.record.address] == nil { continue }
             guard links[member.record.id] == nil, canDial(member.record.address) else { continue }
             dead.append(member)
-            if age < Self.youngFor { young.append(member) }
+            if age < Self.recentDeathWindow { young.append(member) }
         }
-        retryAt = now + random.around(young.isEmpty ? configuration.retryEvery : retryEveryYoung)
+        retryAt = now + random.jittered(young.isEmpty ? configuration.retryEvery : retryEveryYoung)
         // Every second retry chooses among all dead members, so that a steady stream of deaths does not starve the older ones.
         retries &+= 1
         if young.isEmpty || retries.isMultiple(of: 2) { young = dead }
         guard dials.count < configuration.dialsMax, let member = young.randomElement(using: &random) else { return }
-        startDial(to: member.record.address, .deadMember, expecting: member.record.id, limit: configuration.dialLimit)
+        startDial(to: member.record.address, .deadMember, expecting: member.record.id, limit: configuration.dialTimeout)
     }
 
     /// Brings the next retry forward because a member has just been declared dead.
     mutating func retrySoon() {
-        let nextRetry = now + random.around(retryEveryYoung)
+        let nextRetry = now + random.jittered(retryEveryYoung)
         retryAt = retryAt.map { min($0, nextRetry) }
     }
 

@@ -7,19 +7,19 @@ extension GossipMachine {
             guard stage == .idle else { return }
             stage = .joined
             (joinedAt, resolveAt) = (now, now)
-            retryAt = now + random.around(configuration.retryEvery)
+            retryAt = now + random.jittered(configuration.retryEvery)
         case .leave:
             guard stage == .idle || stage == .joined else { return }
             stage = .leaving
             resolveAt = nil
             retryAt = nil
             raiseIncarnation(above: me.incarnation)
-            tellAll(me.id)
+            broadcast(me.id)
         case .update(let metadata, let weight):
             updateRecord { ($0.metadata, $0.weight) = (metadata ?? $0.metadata, weight ?? $0.weight) }
         case .advertise(let address):
             updateRecord { $0.address = address }
-            placesChanged = true
+            seedsChanged = true
         case .sync(let peer): exchange(with: peer)
         case .connect(let peer): dialSoon(peer)
         case .stopped: stop()
@@ -40,15 +40,15 @@ extension GossipMachine {
 
     private mutating func stop() {
         setOwnStatus(.left, withRecord: false)
-        settleTable()
-        tellAll(me.id)
+        commitTableChanges()
+        broadcast(me.id)
         for connection in connections.keys { effects.append(.close(connection, .leaving)) }
         stage = .stopped
         links = SortedMap()
         connections = SortedMap()
         dials = SortedMap()
-        places = SortedMap()
-        cases = SortedMap()
+        seeds = SortedMap()
+        crashVotes = SortedMap()
         queue = BroadcastQueue()
         timers = TimerQueue()
         (probe, syncs) = (nil, [])

@@ -13,40 +13,40 @@ extension GossipMachine {
         let dial = dials[id], peer = record.id
         if let dial {
             endDial(id, dial)
-            if peer != me.id { settlePlace(dial, answeredBy: peer) }
+            if peer != me.id { recordSeedResponse(dial, answeredBy: peer) }
         }
         guard connections[id] == nil else { return }
         if peer.originTag == me.id.originTag {
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
-            return meetTwin(record, on: id)
+            return handleDuplicateIdentity(record, on: id)
         }
-        if let dial { meet(peer, at: dial.address) }
+        if let dial { challengeOtherMembers(peer, at: dial.address) }
         let isNewcomer = members[peer] == nil
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
             // The record was rejected. If its origin tag is taken, send the holder's record so that the peer generates a new ID.
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
             if let existing = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
-                send(.claims(placement: digest, [MemberClaim(existing, withRecord: true)]), to: peer, on: id)
+                send(.updates(placement: digest, [MemberUpdate(existing, withRecord: true)]), to: peer, on: id)
             }
             return effects.append(.close(id, .protocolError))
         }
         if member.status == .left {
             // An ID that has left cannot rejoin. Send the peer its `left` entry so that it generates a new ID.
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
-            send(.claims(placement: digest, [MemberClaim(member, withRecord: true)]), to: peer, on: id)
+            send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
             return effects.append(.close(id, .replaced))
         }
         let isFirst = add(id, of: peer)
         if !hadContact { contactAt = now }
-        greet(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
+        sendInitialMessages(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
         // The records differ at the same incarnation, so another process uses or used this ID. Send the peer that process's record.
-        if member.record.incarnation == record.incarnation, !member.record.saysTheSame(as: record) || member.record.hlc != record.hlc {
-            send(.claims(placement: digest, [MemberClaim(member, withRecord: true)]), to: peer, on: id)
+        if member.record.incarnation == record.incarnation, !member.record.hasSameContents(as: record) || member.record.hlc != record.hlc {
+            send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
         }
-        closeSurplus(of: peer, newest: id, replacesStuck: dial.map { if case .fresh = $0.target { true } else { false } } ?? false)
+        closeDuplicates(of: peer, newest: id, replacesStuck: dial.map { if case .fresh = $0.target { true } else { false } } ?? false)
         if dial == nil {
-            claimAddress(record.address, peer)
+            verifyAddressOwners(record.address, peer)
             if isFirst, isNewcomer { dialBack(record) }
         }
     }
@@ -55,8 +55,8 @@ extension GossipMachine {
     private mutating func add(_ id: ConnectionID, of peer: PeerID) -> Bool {
         var link = links[peer] ?? newLink()
         let isFirst = link.open.isEmpty
-        link.open.append(Link.Open(id: id, heardAt: now))
-        link.heardAt = now
+        link.open.append(Link.Open(id: id, lastReceivedAt: now))
+        link.lastReceivedAt = now
         link.backoff = configuration.backoffMin
         link.dialAt = nil
         links[peer] = link
@@ -66,27 +66,27 @@ extension GossipMachine {
 
     /// Sends the messages that were waiting for a connection. An outbound handshake proves that the member was alive at `dialledAt`. An
     /// inbound one proves nothing, because the member may have died after sending its part.
-    private mutating func greet(_ member: Member, on id: ConnectionID, isFirst: Bool, dialledAt: Instant?) {
+    private mutating func sendInitialMessages(_ member: Member, on id: ConnectionID, isFirst: Bool, dialledAt: Instant?) {
         let peer = member.record.id
         noteContact(with: peer)
         if member.status == .dead {
             // Tell the member that it was declared dead, so that it can refute.
-            send(.claims(placement: digest, [MemberClaim(member, withRecord: false)]), to: peer, on: id)
+            send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: id)
         } else if let suspicion = links[peer]?.suspicion {
-            accuseFreshly(peer, on: id)
-            if let dialledAt, dialledAt >= suspicion.startedAt { lift(peer) }
+            challengeOnNewConnection(peer, on: id)
+            if let dialledAt, dialledAt >= suspicion.startedAt { clearSuspicion(peer) }
         } else if member.status == .suspect {
-            send(.claims(placement: digest, [MemberClaim(member, withRecord: false)]), to: peer, on: id)
+            send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: id)
         }
-        if let report = links[peer]?.verdict { send(.claims(placement: digest, [report]), to: peer, on: id) }
+        if let report = links[peer]?.deathReport { send(.updates(placement: digest, [report]), to: peer, on: id) }
         if let current = probe, current.target == peer, let dialledAt, dialledAt >= current.startedAt { probeSucceeded(measured: false) }
-        connectedInCase(peer, on: id, dialledAt: dialledAt)
+        handleCrashVoteConnection(peer, on: id, dialledAt: dialledAt)
         let waiting = links.change(peer) { Swift.exchange(&$0.waiting, with: []) }
         for message in waiting ?? [] { send(message, to: peer, on: id) }
         if isFirst, !Self.isInbound(id) { sendDigest(to: peer) }
     }
 
-    mutating func ended(_ id: ConnectionID, _ outcome: Evidence) {
+    mutating func ended(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         dropSyncs(on: id)
         guard let peer = connections[id], var link = links[peer] else { return endedByUs(id, outcome) }
         connections[id] = nil
@@ -103,19 +103,19 @@ extension GossipMachine {
         switch outcome {
         case .resetByPeer, .closedByPeer(nil):
             // A connection that closes without a goodbye opens a crash vote, but does not count as a vote itself.
-            openCase(about: member)
+            openCrashVote(about: member)
         case .timedOut:
-            probeOutOfTurn(peer)
+            probeNext(peer)
             wait += link.backoff
-        case .closedByPeer(.protocolError): wait += pauseAfterFault(of: peer)
+        case .closedByPeer(.protocolError): wait += backoffAfterProtocolError(of: peer)
         case .closedByPeer: wait = Self.pauseAfterGoodbye
         default: break
         }
-        if link.open.isEmpty, cases[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
+        if link.open.isEmpty, crashVotes[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
     }
 
     /// Accepts a `leaving` goodbye on a locally closed connection, because the sender may not have known that it was being closed.
-    private mutating func endedByUs(_ id: ConnectionID, _ outcome: Evidence) {
+    private mutating func endedByUs(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         guard case .closedByPeer(.leaving) = outcome, let peer = closed.last(where: { $0.id == id })?.peer, let member = members[peer],
             member.status.isPresent
         else { return }
@@ -123,8 +123,8 @@ extension GossipMachine {
     }
 
     /// Returns the reconnect delay after a protocol error. The delay doubles each time, because the error is likely to recur.
-    private mutating func pauseAfterFault(of peer: PeerID) -> Duration {
-        let longest = configuration.foreignRest
+    private mutating func backoffAfterProtocolError(of peer: PeerID) -> Duration {
+        let longest = configuration.foreignCooldown
         return links.change(peer) { link in
             let isRepeated = link.faultAt.map { now - $0 < longest * 2 } ?? false
             link.faultPause = isRepeated ? min(longest, link.faultPause * 2) : Self.pauseAfterGoodbye
@@ -135,19 +135,19 @@ extension GossipMachine {
 
     /// Makes `peer` the next probe target. The number of extra probes per round is limited, so that connections that fail repeatedly cannot
     /// starve the other members of probes. O(members).
-    private mutating func probeOutOfTurn(_ peer: PeerID) {
+    private mutating func probeNext(_ peer: PeerID) {
         if probe?.target == peer || configuration.isObserver { return }
-        if let index = lap[lapPosition...].firstIndex(of: peer) {
-            lap.remove(at: index)
-        } else if lap.count >= 2 * min(members.count, configuration.fullMeshMax) {
+        if let index = probeRound[probeRoundIndex...].firstIndex(of: peer) {
+            probeRound.remove(at: index)
+        } else if probeRound.count >= 2 * min(members.count, configuration.fullMeshMax) {
             return
         }
-        lap.insert(peer, at: lapPosition)
+        probeRound.insert(peer, at: probeRoundIndex)
     }
 
     /// Keeps one connection per pair. A new connection replaces stuck ones. Otherwise, the oldest connection dialled by the lower ID
     /// survives, or simply the oldest if one side dialled them all. Only its dialer closes a duplicate, so that both ends agree.
-    private mutating func closeSurplus(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
+    private mutating func closeDuplicates(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
         var kept: [Link.Open] = []
         for connection in open {
@@ -170,7 +170,7 @@ extension GossipMachine {
         for connection in left.dropLast(Link.openMax) { close(connection.id, of: peer, .replaced) }
     }
 
-    private func isStuck(_ connection: Link.Open) -> Bool { connection.askedAt.map { now - $0 >= Self.stuckAfter } ?? false }
+    private func isStuck(_ connection: Link.Open) -> Bool { connection.unansweredPingAt.map { now - $0 >= Self.stuckAfter } ?? false }
 
     mutating func close(_ id: ConnectionID, of peer: PeerID, _ goodbye: Goodbye) {
         links.change(peer) { $0.open.removeAll { $0.id == id } }
@@ -183,20 +183,22 @@ extension GossipMachine {
     /// Returns the connection to send on. It prefers connections that are not stuck, and then the one that most recently received a frame.
     func preferred(_ link: Link) -> ConnectionID? {
         if link.open.count <= 1 { return link.open.first?.id }
-        return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.heardAt < $1.heardAt }?.id
+        return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.lastReceivedAt < $1.lastReceivedAt }?.id
     }
 
     /// Whether the member sent a frame very recently. If so, a report of its death is either wrong or will soon be confirmed locally.
-    func isFresh(_ peer: PeerID) -> Bool { links[peer]?.open.contains { now - $0.heardAt < configuration.freshFor } ?? false }
+    func hasRecentFrame(_ peer: PeerID) -> Bool {
+        links[peer]?.open.contains { now - $0.lastReceivedAt < configuration.recentFrameWindow } ?? false
+    }
 
-    func newLink() -> Link { Link(heardAt: now, backoff: configuration.backoffMin) }
+    func newLink() -> Link { Link(lastReceivedAt: now, backoff: configuration.backoffMin) }
 
     /// Connects to a member that became present. The higher ID waits for the lower one to dial, because its own connection would be closed.
     mutating func startLink(to peer: PeerID) {
         if links[peer] == nil { links[peer] = newLink() }
         guard links[peer]?.open.isEmpty == true, keepsConnection(to: peer) else { return }
         links.change(peer) { ($0.backoff, $0.dialAt) = (configuration.backoffMin, nil) }
-        dial(peer, in: random.duration(upTo: configuration.redialJitter) + (me.id < peer ? .zero : configuration.caseDialEvery))
+        dial(peer, in: random.duration(upTo: configuration.redialJitter) + (me.id < peer ? .zero : configuration.crashVoteDialInterval))
     }
 
     /// Clears the state for a departed member. Open connections are kept so that the member can refute on them.
@@ -214,7 +216,7 @@ extension GossipMachine {
         for (peer, link) in links where !link.open.isEmpty {
             let isPresent = members[peer]?.status.isPresent == true
             let limit = isPresent ? configuration.idleAfter : Duration.seconds(10)
-            guard !isPresent || !keepsConnection(to: peer), now - link.heardAt > limit else { continue }
+            guard !isPresent || !keepsConnection(to: peer), now - link.lastReceivedAt > limit else { continue }
             for connection in link.open { close(connection.id, of: peer, .idle) }
             if !isPresent { links[peer] = nil }
         }

@@ -12,7 +12,7 @@ extension GossipMachine {
 
     /// Schedules a dial to the member after `wait`, unless an earlier one is already scheduled.
     mutating func dial(_ peer: PeerID, in wait: Duration) {
-        let rest = members[peer].flatMap { clockRest(of: $0.record.address) }
+        let rest = members[peer].flatMap { clockSkewCooldownEnd(of: $0.record.address) }
         let at = max(now + wait, rest ?? now)
         let isSet = links.change(peer) { link in
             if let earlier = link.dialAt, earlier <= at { return false }
@@ -35,7 +35,7 @@ extension GossipMachine {
             if !dialQueue.contains(peer) { dialQueue.append(peer) }
             return
         }
-        startDial(to: address, .member(peer), expecting: peer, limit: configuration.dialLimit)
+        startDial(to: address, .member(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
     /// Returns the member's address, or `nil` if it does not need to be dialled or may not be dialled now.
@@ -51,12 +51,14 @@ extension GossipMachine {
         guard configuration.freshDialsMax > 0, let member = members[peer], let link = links[peer], canDial(member.record.address),
             link.dials < Self.freshDialsInFlightMax, dials.count < configuration.dialsMax
         else { return }
-        startDial(to: member.record.address, .fresh(peer), expecting: peer, limit: configuration.dialLimit)
+        startDial(to: member.record.address, .fresh(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
     /// Returns `false` if a dial to the address recently reached this process, or a peer with a skewed clock. This peer's advertised
     /// address is not excluded automatically, because it may be wrong.
-    func canDial(_ address: PeerAddress) -> Bool { (ownAddresses[address].map { $0 <= now } ?? true) && clockRest(of: address) == nil }
+    func canDial(_ address: PeerAddress) -> Bool {
+        (ownAddresses[address].map { $0 <= now } ?? true) && clockSkewCooldownEnd(of: address) == nil
+    }
 
     mutating func startDial(to address: PeerAddress, _ target: Dial.Target, expecting peer: PeerID?, limit: Duration) {
         lastDial += 1
@@ -72,7 +74,7 @@ extension GossipMachine {
     mutating func endDial(_ id: ConnectionID, _ dial: Dial) {
         dials[id] = nil
         if let member = dial.target.member { links.change(member) { $0.dials = max(0, $0.dials - 1) } }
-        places.change(dial.address) { ($0.isDialling, $0.isTried) = (false, true) }
+        seeds.change(dial.address) { ($0.isDialling, $0.isTried) = (false, true) }
         while dials.count < configuration.dialsMax, !dialQueue.isEmpty {
             let next = dialQueue.removeFirst()
             // Skip members that have connected or departed while they were queued.
@@ -88,43 +90,43 @@ extension GossipMachine {
     }
 
     /// Records which peer responded at a discovered address, and resets the address's backoff.
-    mutating func settlePlace(_ dial: Dial, answeredBy peer: PeerID) {
-        places.change(dial.address) { seed in
+    mutating func recordSeedResponse(_ dial: Dial, answeredBy peer: PeerID) {
+        seeds.change(dial.address) { seed in
             seed.answered = peer
             seed.backoff = configuration.backoffMin
             seed.dialAt = now
-            placesChanged = true
+            seedsChanged = true
         }
     }
 
     /// Delays the next dial to a discovered address and doubles its backoff.
     mutating func postpone(_ dial: Dial?, atLeast pause: Duration) {
-        guard let dial, let seed = places[dial.address] else { return }
+        guard let dial, let seed = seeds[dial.address] else { return }
         let jitter = random.duration(upTo: seed.backoff / 4)
-        places.change(dial.address) { seed in
+        seeds.change(dial.address) { seed in
             seed.dialAt = now + max(pause, seed.backoff) + jitter
             seed.backoff = min(configuration.backoffMax, seed.backoff * 2)
         }
     }
 
     /// Handles a dial that ended without a successful handshake.
-    mutating func failed(_ dial: Dial, _ outcome: Evidence) {
+    mutating func failed(_ dial: Dial, _ outcome: ConnectionOutcome) {
         postpone(dial, atLeast: .zero)
         var isRejection = false, rest: Duration?
         switch outcome {
         case .refused: isRejection = true
         case .foreign(.isSelf):
-            meetMyself(at: dial.address)
-            return dialPlaces()
+            handleSelfDial(at: dial.address)
+            return dialSeeds()
         case .foreign(let reason):
-            meetForeigner(at: dial.address, reason)
+            handleForeignAddress(at: dial.address, reason)
             isRejection = reason == .cluster || reason == .secret  // Other reasons do not suggest that the member is gone.
-            rest = isRejection ? nil : self.rest(after: reason)
+            rest = isRejection ? nil : self.cooldown(after: reason)
         default: break
         }
         switch dial.target {
-        case .candidate: dialPlaces()
-        case .deadMember, .twin: break
+        case .candidate: dialSeeds()
+        case .deadMember, .duplicate: break
         case .dialBack(let peer): dialBackFailed(peer, dial.address)
         case .evidence(let peer): if isRejection { rejected(peer) }
         case .member(let peer), .fresh(let peer):
@@ -142,23 +144,23 @@ extension GossipMachine {
     private var candidateDials: Int { dials.values.count { $0.target == .candidate } }
 
     /// Dials discovered addresses that belong to no known member, ordered by due time and rank, and schedules the next attempt. O(places).
-    mutating func dialPlaces() {
-        guard stage == .joined, !places.isEmpty else { return }
+    mutating func dialSeeds() {
+        guard stage == .joined, !seeds.isEmpty else { return }
         var room = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)
-        while room > 0, let address = nextPlace(), let seed = places[address], seed.dialAt <= now {
+        while room > 0, let address = nextSeed(), let seed = seeds[address], seed.dialAt <= now {
             room -= 1
-            places.change(address) { $0.isDialling = true }
-            startDial(to: address, .candidate, expecting: nil, limit: configuration.dialLimit)
+            seeds.change(address) { $0.isDialling = true }
+            startDial(to: address, .candidate, expecting: nil, limit: configuration.dialTimeout)
         }
-        if room > 0, let address = nextPlace(), let seed = places[address] { wakePlaces(at: seed.dialAt) }
-        if let cooldownEnd = ownAddresses.values.filter({ $0 > now }).min() { wakePlaces(at: cooldownEnd) }
+        if room > 0, let address = nextSeed(), let seed = seeds[address] { scheduleSeedDials(at: seed.dialAt) }
+        if let cooldownEnd = ownAddresses.values.filter({ $0 > now }).min() { scheduleSeedDials(at: cooldownEnd) }
     }
 
-    private mutating func wakePlaces(at time: Instant) { placesAt = placesAt.map { min($0, time) } ?? time }
+    private mutating func scheduleSeedDials(at time: Instant) { seedsAt = seedsAt.map { min($0, time) } ?? time }
 
-    private func nextPlace() -> PeerAddress? {
+    private func nextSeed() -> PeerAddress? {
         var best: (at: Instant, rank: UInt64, address: PeerAddress)?
-        for (address, seed) in places where !seed.isKnown && !seed.isDialling && canDial(address) {
+        for (address, seed) in seeds where !seed.isKnown && !seed.isDialling && canDial(address) {
             let at = max(seed.dialAt, now)
             if let best, best.at < at || best.at == at && best.rank <= seed.rank { continue }
             best = (at, seed.rank, address)

@@ -7,23 +7,23 @@ extension GossipMachine {
 
     mutating func resolve() {
         effects.append(.resolve)
-        resolveAt = now + random.around(resolvePeriod)
+        resolveAt = now + random.jittered(resolvePeriod)
     }
 
     private var resolvePeriod: Duration {
         if !hadContact { return configuration.resolveEveryAlone }
-        return places.values.contains { !$0.isKnown } ? configuration.resolveEveryPartial : configuration.resolveEvery
+        return seeds.values.contains { !$0.isKnown } ? configuration.resolveEveryPartial : configuration.resolveEvery
     }
 
     /// Handles a discovery result. An empty one keeps the old addresses, since DNS may be down. A partly failed one may be incomplete.
     mutating func discovered(_ addresses: [PeerAddress], failed: Bool) {
         if !failed { hasDiscovered = true }
         if !hasDiscovered { answeredSince = nil } else if answeredSince == nil { answeredSince = now }
-        takePlaces(at: addresses)
+        updateSeeds(at: addresses)
         // Do not check `solitude` here, because it reports `.searching` instead of `.unlisted` while addresses are still being tried.
         let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchMax
         if retriesSoon {
-            resolveAt = resolveAt.map { min($0, now + random.around(Self.resolveEverySearching)) }
+            resolveAt = resolveAt.map { min($0, now + random.jittered(Self.resolveEverySearching)) }
         }
     }
 
@@ -34,79 +34,81 @@ extension GossipMachine {
         answeredSince = since
     }
 
-    private mutating func takePlaces(at addresses: [PeerAddress]) {
+    private mutating func updateSeeds(at addresses: [PeerAddress]) {
         guard stage == .joined, !addresses.isEmpty else { return }
-        var resolved = SortedMap<PeerAddress, Place>()
+        var resolved = SortedMap<PeerAddress, Seed>()
         var dropped = 0
         for address in addresses where resolved[address] == nil && address.port > 0 && !address.host.isEmpty {
             guard resolved.count < configuration.candidatesMax else {
                 dropped += 1
                 continue
             }
-            resolved[address] = places[address] ?? newPlace(at: address)
+            resolved[address] = seeds[address] ?? makeSeed(at: address)
         }
         if dropped > 0 { trace(.candidatesDropped(dropped)) }
         guard !resolved.isEmpty else { return }
-        places = resolved
-        refreshPlaces()
-        dialPlaces()
+        seeds = resolved
+        refreshSeeds()
+        dialSeeds()
         // The discovery interval is shorter while the result contains unknown addresses.
-        let nextResolve = now + random.around(resolvePeriod)
+        let nextResolve = now + random.jittered(resolvePeriod)
         if let due = resolveAt, nextResolve < due { resolveAt = nextResolve }
     }
 
-    private func newPlace(at address: PeerAddress) -> Place {
+    private func makeSeed(at address: PeerAddress) -> Seed {
         let rank = publicHash("\(me.id) \(address)")
-        return Place(dialAt: max(now, foreign[address]?.restUntil ?? now), backoff: configuration.backoffMin, rank: rank)
+        return Seed(dialAt: max(now, foreign[address]?.retryAt ?? now), backoff: configuration.backoffMin, rank: rank)
     }
 
     /// Marks the discovered addresses that belong to a present member or to this peer. O(members + candidates).
-    mutating func refreshPlaces() {
-        guard !places.isEmpty else { return }
+    mutating func refreshSeeds() {
+        guard !seeds.isEmpty else { return }
         var taken = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
-        places.updateAll { address, seed in
+        seeds.updateAll { address, seed in
             seed.isKnown = taken.contains(address) || seed.answered.flatMap { members[$0]?.status.isPresent } ?? false
         }
     }
 
     /// Handles a dial that reached this process, and challenges other members with that address. The address is skipped only temporarily,
     /// because a proxy may route it elsewhere next time.
-    mutating func meetMyself(at address: PeerAddress) {
+    mutating func handleSelfDial(at address: PeerAddress) {
         if !ownAddresses.contains(address), ownAddresses.count >= Self.ownAddressesMax, let first = ownAddresses.values.min() {
             ownAddresses.removeAll { _, until in until <= first }
         }
-        ownAddresses[address] = now + configuration.foreignRest
-        placesChanged = true
-        meet(me.id, at: address)
+        ownAddresses[address] = now + configuration.foreignCooldown
+        seedsChanged = true
+        challengeOtherMembers(me.id, at: address)
     }
 
     /// Handles a handshake with another process that has this peer's origin tag, and usually its ID, because one is a clone or was restored
     /// from a snapshot. The process that started later generates a new ID. If they started at the same time, the dialer does.
-    mutating func meetTwin(_ record: MemberRecord, on id: ConnectionID) {
+    mutating func handleDuplicateIdentity(_ record: MemberRecord, on id: ConnectionID) {
         let isLater = record.hlc < me.hlc || record.hlc == me.hlc && !Self.isInbound(id)
-        if isLater, stage == .idle || stage == .joined, mayWarn(.duplicate) { emit(.duplicateIdentity) }
+        if isLater, stage == .idle || stage == .joined, shouldWarn(.duplicate) { emit(.duplicateIdentity) }
         effects.append(.close(id, .protocolError))
     }
 
-    mutating func suspectTwin() { if mayWarn(.duplicateSuspected) { emit(.duplicateSuspected) } }
+    mutating func reportSuspectedDuplicate() { if shouldWarn(.duplicateSuspected) { emit(.duplicateSuspected) } }
 
     /// Dials a process that reportedly has this peer's origin tag, because only a handshake can prove a duplicate.
-    mutating func seekTwin(_ record: MemberRecord?) {
-        suspectTwin()
-        guard stage == .joined, let record, maySeekTwin, dials.count < configuration.dialsMax, canDial(record.address) else { return }
-        twinSoughtAt = now
-        startDial(to: record.address, .twin, expecting: record.id, limit: configuration.dialLimit)
+    mutating func verifyDuplicate(_ record: MemberRecord?) {
+        reportSuspectedDuplicate()
+        guard stage == .joined, let record, canVerifyDuplicate, dials.count < configuration.dialsMax, canDial(record.address) else {
+            return
+        }
+        duplicateCheckedAt = now
+        startDial(to: record.address, .duplicate, expecting: record.id, limit: configuration.dialTimeout)
     }
 
-    var maySeekTwin: Bool { twinSoughtAt.map { now - $0 >= Self.seekTwinEvery } ?? true }
+    var canVerifyDuplicate: Bool { duplicateCheckedAt.map { now - $0 >= Self.seekTwinEvery } ?? true }
 
     /// Temporarily skips an address that does not belong to this cluster, and warns about it at most once per `warningEvery`.
-    mutating func meetForeigner(at address: PeerAddress, _ reason: ForeignReason) {
-        let restUntil = now + rest(after: reason)
-        if let entry = places[address] { places[address]?.dialAt = max(entry.dialAt, restUntil) }
+    mutating func handleForeignAddress(at address: PeerAddress, _ reason: ForeignReason) {
+        let restUntil = now + cooldown(after: reason)
+        if let entry = seeds[address] { seeds[address]?.dialAt = max(entry.dialAt, restUntil) }
         if let known = foreign[address], now - known.warnedAt < configuration.warningEvery {
-            foreign.change(address) { ($0.restUntil, $0.reason) = (restUntil, reason) }
+            foreign.change(address) { ($0.retryAt, $0.reason) = (restUntil, reason) }
             return
         }
         if foreign.count >= configuration.candidatesMax {
@@ -114,28 +116,28 @@ extension GossipMachine {
             // Skip the warning, because it cannot be rate-limited without being recorded.
             if foreign.count >= configuration.candidatesMax { return }
         }
-        foreign[address] = ForeignPlace(restUntil: restUntil, warnedAt: now, reason: reason)
+        foreign[address] = ForeignAddress(retryAt: restUntil, warnedAt: now, reason: reason)
         emit(reason == .clock ? .clockSkew(address) : .foreignPeer(address, reason))
     }
 
     /// Returns how long to skip a foreign address. Clock skew is retried sooner, because a clock can be corrected at any moment.
-    func rest(after reason: ForeignReason) -> Duration {
-        reason == .clock ? min(.seconds(5), configuration.foreignRest) : configuration.foreignRest
+    func cooldown(after reason: ForeignReason) -> Duration {
+        reason == .clock ? min(.seconds(5), configuration.foreignCooldown) : configuration.foreignCooldown
     }
 
     /// Handles a member closing its connection because of clock skew.
     mutating func refusedForClock(by member: Member) {
-        let restUntil = now + rest(after: .clock)
-        places.updateAll { _, seed in
+        let restUntil = now + cooldown(after: .clock)
+        seeds.updateAll { _, seed in
             if seed.answered == member.record.id { seed.dialAt = max(seed.dialAt, restUntil) }
         }
-        meetForeigner(at: member.record.address, .clock)
+        handleForeignAddress(at: member.record.address, .clock)
     }
 
     /// Returns when an address with a skewed clock may be dialled again, because every handshake would fail until then. Other rejections do
     /// not suspend dials, because some of them are evidence of a crash.
-    func clockRest(of address: PeerAddress) -> Instant? {
-        guard let entry = foreign[address], entry.reason == .clock, entry.restUntil > now else { return nil }
-        return entry.restUntil
+    func clockSkewCooldownEnd(of address: PeerAddress) -> Instant? {
+        guard let entry = foreign[address], entry.reason == .clock, entry.retryAt > now else { return nil }
+        return entry.retryAt
     }
 }

@@ -15,16 +15,16 @@ extension GossipMachine {
     private var sendsMax: Int { configuration.sendsFactor * max(1, IntegerLogarithm.base10RoundedUp(memberCount + 1)) }
 
     /// Queues an update with the member's current state. Pass `withRecord` if other peers may lack its record.
-    mutating func spread(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
+    mutating func enqueueUpdate(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
         guard let member = members[id], !configuration.isObserver else { return }
-        queue.add(MemberClaim(member, accuser: accuser, withRecord: withRecord), record: member.record)
+        queue.add(MemberUpdate(member, accuser: accuser, withRecord: withRecord), record: member.record)
         if urgently { isUrgent = true }
     }
 
     /// Returns the updates to piggyback on one probe message.
-    mutating func takeClaims() -> [MemberClaim] {
+    mutating func takeUpdates() -> [MemberUpdate] {
         if queue.isEmpty { return [] }
-        return queue.next(bytes: configuration.claimBytesMax, countMax: Self.claimsMax, receivers: 1, sendsMax: sendsMax)
+        return queue.next(bytes: configuration.piggybackBytesMax, countMax: Self.claimsMax, receivers: 1, sendsMax: sendsMax)
     }
 
     /// Sends the updates that are due and schedules the rest. Called after each input.
@@ -39,12 +39,12 @@ extension GossipMachine {
         if let due = flushAt, due <= now { flush() }
         if let due = secondFlushAt, due <= now {
             secondFlushAt = nil
-            sendClaims(to: randomMembers(Self.flushMembers, except: lastFlushedTo), bytes: configuration.claimBytesMax)
+            sendUpdates(to: randomMembers(Self.flushMembers, except: lastFlushedTo), bytes: configuration.piggybackBytesMax)
         }
         guard let due = gossipAt else { return gossipAt = now + configuration.gossipEvery }
         guard due <= now else { return }
         gossipAt = queue.isEmpty ? nil : now + configuration.gossipEvery
-        sendClaims(to: randomMembers(configuration.gossipMembers), bytes: configuration.roundBytesMax)
+        sendUpdates(to: randomMembers(configuration.gossipMembers), bytes: configuration.roundBytesMax)
     }
 
     /// Returns the earliest time for the next flush. Flushes are at least 20 ms apart, and limited to 10 per second on average.
@@ -64,22 +64,22 @@ extension GossipMachine {
         lastFlushAt = now
         lastFlushedTo = randomMembers(Self.flushMembers)
         secondFlushAt = now + Self.secondFlushAfter
-        sendClaims(to: lastFlushedTo, bytes: configuration.claimBytesMax)
+        sendUpdates(to: lastFlushedTo, bytes: configuration.piggybackBytesMax)
     }
 
-    private mutating func sendClaims(to receivers: [PeerID], bytes: Int) {
+    private mutating func sendUpdates(to receivers: [PeerID], bytes: Int) {
         guard !receivers.isEmpty, !queue.isEmpty else { return }
         let updates = queue.next(bytes: bytes, countMax: Self.claimsMax, receivers: receivers.count, sendsMax: sendsMax)
         if updates.isEmpty { return }
-        for peer in receivers { post(.claims(placement: digest, updates), to: peer) }
+        for peer in receivers { post(.updates(placement: digest, updates), to: peer) }
     }
 
     /// Sends the member's state to every connected peer. These sends do not count towards the update's send limit.
-    mutating func tellAll(_ id: PeerID) {
+    mutating func broadcast(_ id: PeerID) {
         guard let member = members[id] else { return }
-        let updates = [MemberClaim(member, withRecord: true)]
+        let updates = [MemberUpdate(member, withRecord: true)]
         for (peer, link) in links where peer != id {
-            if let connection = preferred(link) { send(.claims(placement: digest, updates), to: peer, on: connection) }
+            if let connection = preferred(link) { send(.updates(placement: digest, updates), to: peer, on: connection) }
         }
     }
 
@@ -124,11 +124,11 @@ extension GossipMachine {
     }
 
     mutating func send(_ message: GossipMessage, to peer: PeerID, on connection: ConnectionID) {
-        if configuration.isObserver, !Self.isObserversQuestion(message) { return }
+        if configuration.isObserver, !Self.isAllowedFromObserver(message) { return }
         if case .ping = message {
             links.change(peer) { link in
                 for index in link.open.indices where link.open[index].id == connection {
-                    link.open[index].askedAt = link.open[index].askedAt ?? now
+                    link.open[index].unansweredPingAt = link.open[index].unansweredPingAt ?? now
                 }
             }
         }

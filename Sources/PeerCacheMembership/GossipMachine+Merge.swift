@@ -15,8 +15,8 @@ extension Member {
 
     /// Merges two entries for a member. `left` is final. Otherwise the higher incarnation wins, and then the higher rank. Merging is
     /// commutative and idempotent, so tables converge regardless of message order. Only two processes with the same ID can issue different
-    /// records for one incarnation, in which case the first record is kept (``GossipMachine/hearOfMyself(_:)``).
-    func joined(with other: Member) -> Member {
+    /// records for one incarnation, in which case the first record is kept (``GossipMachine/handleUpdateAboutSelf(_:)``).
+    func merged(with other: Member) -> Member {
         let newer = other.record.incarnation > record.incarnation ? other : self
         if status == .left || other.status == .left {
             let since = max(status == .left ? since : 0, other.status == .left ? other.since : 0)
@@ -32,7 +32,7 @@ extension Member {
 
 extension MemberRecord {
     /// Whether the records are equal apart from incarnation and timestamp. This distinguishes a refutation from an update.
-    func saysTheSame(as other: MemberRecord) -> Bool {
+    func hasSameContents(as other: MemberRecord) -> Bool {
         var same = other
         same.incarnation = incarnation
         same.hlc = hlc
@@ -48,13 +48,13 @@ extension GossipMachine {
         /// This peer observed it directly.
         case firstHand
         /// It arrived as a gossip update. For a suspicion, `accuser` is the origin tag of the suspecting peer.
-        case news(PeerID, accuser: UInt32)
+        case gossip(PeerID, accuser: UInt32)
         /// It arrived in a full sync.
         case table(PeerID)
     }
 
     /// Merges gossip updates, and fetches any missing records that they refer to. Returns `true` if an update accuses this peer.
-    mutating func take(_ updates: [MemberClaim], from sender: PeerID, on connection: ConnectionID) -> Bool {
+    mutating func take(_ updates: [MemberUpdate], from sender: PeerID, on connection: ConnectionID) -> Bool {
         guard updates.count <= configuration.membersMax else {
             trace(.messageTooLarge(from: sender, members: updates.count))
             return false
@@ -63,12 +63,12 @@ extension GossipMachine {
         for update in updates {
             if update.id == me.id {
                 // Fetch the record of the process that seems to share this peer's ID, to learn its address.
-                if update.record == nil, update.status != .left, isOfTwin(update), maySeekTwin { missing.append(me.id) }
-                if hearOfMyself(update) { isAccused = true }
+                if update.record == nil, update.status != .left, indicatesDuplicate(update), canVerifyDuplicate { missing.append(me.id) }
+                if handleUpdateAboutSelf(update) { isAccused = true }
             } else if let record = update.record ?? knownRecord(for: update) {
                 let member = Member(record, status: update.status, cause: update.cause, since: update.since)
-                merge(member, .news(sender, accuser: update.accuser))
-            } else if isNews(update), missing.count < Self.fetchesPerMessage {
+                merge(member, .gossip(sender, accuser: update.accuser))
+            } else if isNewer(update), missing.count < Self.fetchesPerMessage {
                 missing.append(update.id)
             }
         }
@@ -77,13 +77,13 @@ extension GossipMachine {
     }
 
     /// Returns the record that an update refers to, at the update's incarnation, if the member table has that version of it.
-    private func knownRecord(for update: MemberClaim) -> MemberRecord? {
-        guard var record = members[update.id]?.record, record.hlc == update.content else { return nil }
+    private func knownRecord(for update: MemberUpdate) -> MemberRecord? {
+        guard var record = members[update.id]?.record, record.hlc == update.recordTimestamp else { return nil }
         record.incarnation = update.incarnation
         return record
     }
 
-    private func isNews(_ update: MemberClaim) -> Bool {
+    private func isNewer(_ update: MemberUpdate) -> Bool {
         if !update.status.isPresent, update.since < departedCutoff { return false }
         guard let known = members[update.id] else { return true }
         return known.status != .left && update.incarnation > known.record.incarnation
@@ -94,32 +94,33 @@ extension GossipMachine {
         let id = received.record.id
         if let problem = received.record.problem { return trace(.recordRefused(id, problem)) }
         if id == me.id {
-            hearOfMyself(MemberClaim(received, withRecord: true))
+            handleUpdateAboutSelf(MemberUpdate(received, withRecord: true))
             return
         }
         let remote = normalized(received)
         // Departed members are purged every hour. Do not add one back from a peer that has not purged it yet.
         if !remote.status.isPresent, remote.since < departedCutoff { return }
         let local = members[id]
-        let result = local?.joined(with: remote) ?? remote
+        let result = local?.merged(with: remote) ?? remote
         guard result != local else {
-            if case .news(_, let accuser) = source, let local, remote.status == .suspect, local.status == .suspect,
+            if case .gossip(_, let accuser) = source, let local, remote.status == .suspect, local.status == .suspect,
                 local.record.incarnation == remote.record.incarnation
             {
-                heardSuspicion(of: id, local.record.incarnation, by: accuser)
+                recordSuspicion(of: id, local.record.incarnation, by: accuser)
             }
             return
         }
         if let local, local.status.isPresent, result.status == .dead, !configuration.isObserver {
             switch source {
-            case .news(let sender, _): if isFresh(id) { return doubt(remote, from: sender) }
-            case .table(let sender): if local.status == .alive || isFresh(id) { return distrust(remote, local, from: sender) }
+            case .gossip(let sender, _): if hasRecentFrame(id) { return startFinalChallenges(remote, from: sender) }
+            case .table(let sender):
+                if local.status == .alive || hasRecentFrame(id) { return verifySyncedDeath(remote, local, from: sender) }
             case .firstHand: break
             }
         }
         if result.status.isPresent, local?.status.isPresent != true, let existing = originTags[id.originTag], existing != id {
             // The origin tag is already taken. The peer that started later must generate a new ID.
-            if existing == me.id { seekTwin(result.record) }
+            if existing == me.id { verifyDuplicate(result.record) }
             return trace(.originTagTaken(id: id, holder: existing))
         }
         guard local != nil || makeRoom(for: remote) else { return }
@@ -127,33 +128,34 @@ extension GossipMachine {
     }
 
     /// Challenges or suspects a member that a full sync reports as dead, because the report may date from a partition.
-    private mutating func distrust(_ report: Member, _ local: Member, from sender: PeerID) {
-        if isFresh(report.record.id) { doubt(report, from: sender) } else { suspect(local, verdict: report) }
+    private mutating func verifySyncedDeath(_ report: Member, _ local: Member, from sender: PeerID) {
+        if hasRecentFrame(report.record.id) { startFinalChallenges(report, from: sender) } else { suspect(local, deathReport: report) }
     }
 
     /// Applies a death report after the member has failed to respond to its challenges.
     mutating func apply(_ report: Member) {
         guard let local = members[report.record.id] else { return }
-        let result = local.joined(with: report)
-        if result != local { adopt(result, over: local, .news(me.id, accuser: 0)) }
+        let result = local.merged(with: report)
+        if result != local { adopt(result, over: local, .gossip(me.id, accuser: 0)) }
     }
 
     private mutating func adopt(_ result: Member, over local: Member?, _ source: Source) {
         let id = result.record.id
         put(result, over: local)
-        let accuser: UInt32 = if case .news(_, let accuser) = source { accuser } else { 0 }
-        if result.status == .suspect, !configuration.isObserver { heardSuspicion(of: id, result.record.incarnation, by: accuser) }
+        let accuser: UInt32 = if case .gossip(_, let accuser) = source { accuser } else { 0 }
+        if result.status == .suspect, !configuration.isObserver { recordSuspicion(of: id, result.record.incarnation, by: accuser) }
         if case .table = source, !spreadsTables { return }
         let isNew = local?.record.hlc != result.record.hlc
         let isFirstHand = if case .firstHand = source { true } else { false }
         let isUrgent = local.map { $0.status != result.status } ?? isFirstHand
-        spread(id, withRecord: isNew || local?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
+        enqueueUpdate(
+            id, withRecord: isNew || local?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
     }
 
     /// Whether entries from a full sync are gossiped. They are not right after joining, because the other members already know them.
     private var spreadsTables: Bool { contactAt.map { now - $0 > configuration.contactGap } ?? false }
 
-    mutating func heardSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {
+    mutating func recordSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {
         switch links.change(id, { $0.suspicion == nil }) {
         case true?: startSuspicion(of: id, incarnation: incarnation, accuser: accuser)
         case false?: confirm(id, by: accuser)
@@ -174,7 +176,7 @@ extension GossipMachine {
     private mutating func makeRoom(for newcomer: Member) -> Bool {
         if members.count < configuration.membersMax { return true }
         if newcomer.status.isPresent, let oldest = oldestDeparted() {
-            forget(oldest)
+            purge(oldest)
             return true
         }
         trace(.tableFull(newcomer.record.id))

@@ -4,38 +4,38 @@ extension GossipMachine {
     /// The minimum interval between full syncs that are triggered by differing placements.
     private static let compareEvery = Duration.seconds(1)
     /// The minimum interval between reminders to a member that it has been declared dead.
-    private static let tellEvery = Duration.milliseconds(400)
+    private static let deathReportInterval = Duration.milliseconds(400)
 
     mutating func receive(_ message: GossipMessage, from peer: PeerID, on connection: ConnectionID) {
         guard note(peer, heardOn: connection) else { return }
         switch message {
         case .ping(let sequence, let placement, let updates):
             let isAccused = take(updates, from: peer, on: connection)
-            var outgoing = takeClaims()
-            if isAccused { tellOfMyself(&outgoing) }
-            send(.ack(sequence: sequence, placement: digest, claims: outgoing), to: peer, on: connection)
+            var outgoing = takeUpdates()
+            if isAccused { prependOwnUpdate(&outgoing) }
+            send(.ack(sequence: sequence, placement: digest, updates: outgoing), to: peer, on: connection)
             comparePlacement(placement, with: peer)
         case .ack(let sequence, let placement, let updates):
-            hear(updates, from: peer, on: connection)
+            mergeAndRefute(updates, from: peer, on: connection)
             answered(sequence, by: peer)
             comparePlacement(placement, with: peer)
         case .nack(let sequence, let updates):
-            hear(updates, from: peer, on: connection)
+            mergeAndRefute(updates, from: peer, on: connection)
             nacked(sequence)
         case .relay(let sequence, let target, let updates):
-            hear(updates, from: peer, on: connection)
+            mergeAndRefute(updates, from: peer, on: connection)
             relay(sequence, to: target, for: peer)
-        case .claims(let placement, let updates):
-            hear(updates, from: peer, on: connection)
+        case .updates(let placement, let updates):
+            mergeAndRefute(updates, from: peer, on: connection)
             comparePlacement(placement, with: peer)
         case .accusation(let accusation): heard(accusation, from: peer)
         case .digest(let digest):
-            if configuration.isObserver { takeCutoff(digest, of: peer) } else { compare(digest, with: peer, on: connection) }
+            if configuration.isObserver { adoptCutoff(digest, of: peer) } else { compare(digest, with: peer, on: connection) }
         case .ranges(let cutoff, let sums): compare(sums, cutoff, with: peer, on: connection)
         case .summary(let summary): compare(summary, with: peer, on: connection)
         case .fetch(let ids): answerFetch(of: ids, from: peer, on: connection)
-        case .sync(let remote): takeTable(remote, from: peer, on: connection)
-        case .unreachable(let address): heardUnreachable(address)
+        case .sync(let remote): mergeSyncBatch(remote, from: peer, on: connection)
+        case .unreachable(let address): handleUnreachable(address)
         }
     }
 
@@ -45,31 +45,31 @@ extension GossipMachine {
         guard connections[connection] == peer || closed.contains(where: { $0.id == connection && $0.peer == peer }) else { return false }
         let isKnown: Void? = links.change(peer) { link in
             for index in link.open.indices where link.open[index].id == connection {
-                link.open[index].heardAt = now
-                link.open[index].askedAt = nil
+                link.open[index].lastReceivedAt = now
+                link.open[index].unansweredPingAt = nil
             }
-            link.heardAt = now
+            link.lastReceivedAt = now
             link.backoff = configuration.backoffMin
         }
         if isKnown == nil { return false }
         noteContact(with: peer)
-        if !cases.isEmpty { heardInCases(peer) }
-        if members[peer]?.status == .dead { remind(peer, on: connection) }
+        if !crashVotes.isEmpty { recordContactInCrashVotes(peer) }
+        if members[peer]?.status == .dead { resendDeathReport(peer, on: connection) }
         return true
     }
 
     /// Records contact with a member. After a long gap without any messages, starts a full sync because updates may have been missed.
     mutating func noteContact(with peer: PeerID) {
-        if let last = heardAnybodyAt, now - last >= configuration.contactGap { sendDigest(to: peer) }
-        heardAnybodyAt = now
+        if let last = lastMessageAt, now - last >= configuration.contactGap { sendDigest(to: peer) }
+        lastMessageAt = now
     }
 
     /// Tells a member that is still sending messages that the local table lists it as dead.
-    private mutating func remind(_ peer: PeerID, on connection: ConnectionID) {
+    private mutating func resendDeathReport(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let link = links[peer] else { return }
-        if let last = link.toldAt, now - last < Self.tellEvery { return }
-        links.change(peer) { $0.toldAt = now }
-        send(.claims(placement: digest, [MemberClaim(member, withRecord: false)]), to: peer, on: connection)
+        if let last = link.deathReportSentAt, now - last < Self.deathReportInterval { return }
+        links.change(peer) { $0.deathReportSentAt = now }
+        send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: connection)
     }
 
     /// Starts a full sync if all placement digests received for a second differed from ours. Updates in flight would have arrived by then.
@@ -87,32 +87,32 @@ extension GossipMachine {
 
     // MARK: Updates about this peer
 
-    private mutating func tellOfMyself(_ updates: inout [MemberClaim]) {
+    private mutating func prependOwnUpdate(_ updates: inout [MemberUpdate]) {
         updates.removeAll { $0.id == me.id }
         guard let member = members[me.id] else { return }
-        updates.insert(MemberClaim(member, withRecord: false), at: 0)
+        updates.insert(MemberUpdate(member, withRecord: false), at: 0)
     }
 
     /// Merges gossip updates, and replies with this peer's own state if one of them accuses it.
-    private mutating func hear(_ received: [MemberClaim], from peer: PeerID, on connection: ConnectionID) {
+    private mutating func mergeAndRefute(_ received: [MemberUpdate], from peer: PeerID, on connection: ConnectionID) {
         guard take(received, from: peer, on: connection) else { return }
-        var updates: [MemberClaim] = []
-        tellOfMyself(&updates)
-        send(.claims(placement: digest, updates), to: peer, on: connection)
+        var updates: [MemberUpdate] = []
+        prependOwnUpdate(&updates)
+        send(.updates(placement: digest, updates), to: peer, on: connection)
     }
 
     /// Handles an update about this peer. Returns `true` if it is an accusation, in which case the sender should get a reply.
-    @discardableResult mutating func hearOfMyself(_ received: MemberClaim) -> Bool {
+    @discardableResult mutating func handleUpdateAboutSelf(_ received: MemberUpdate) -> Bool {
         let incarnation = received.incarnation
         // `left` is final and cannot be refuted. The only remedy is a new ID.
         if received.status == .left {
-            suspectTwin()
+            reportSuspectedDuplicate()
             return false
         }
-        if isOfTwin(received) {
-            seekTwin(received.record)
+        if indicatesDuplicate(received) {
+            verifyDuplicate(received.record)
             // Peers keep the first record that they see for an incarnation, so the process that keeps the ID announces a higher one.
-            if received.content > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
+            if received.recordTimestamp > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
         }
         guard received.status == .dead || received.status == .suspect else { return false }
         // A suspect keeps its slots but a dead member loses them, so a death matters even if the earlier suspicion was already refuted.
@@ -134,14 +134,14 @@ extension GossipMachine {
     mutating func raiseIncarnation(above received: UInt32, withRecord: Bool = false) {
         let (next, overflow) = max(received, me.incarnation).addingReportingOverflow(1)
         // The maximum incarnation cannot be superseded. The only remedy is a new ID.
-        if overflow { suspectTwin() }
+        if overflow { reportSuspectedDuplicate() }
         me.incarnation = overflow ? .max : next
         setOwnStatus(stage == .leaving ? .leaving : .alive, withRecord: withRecord)
     }
 
     /// Whether the update describes a state that this peer never issued, which means that another process uses the same ID.
-    func isOfTwin(_ received: MemberClaim) -> Bool {
+    func indicatesDuplicate(_ received: MemberUpdate) -> Bool {
         if received.incarnation != me.incarnation { return received.incarnation > me.incarnation }
-        return received.content != me.hlc || (received.status == .leaving && stage != .leaving)
+        return received.recordTimestamp != me.hlc || (received.status == .leaving && stage != .leaving)
     }
 }

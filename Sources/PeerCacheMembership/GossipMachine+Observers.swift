@@ -5,7 +5,7 @@ extension GossipMachine {
     // MARK: Member side
 
     /// Whether an observer may send this message. Observers may only compare tables and fetch records.
-    package static func isObserversQuestion(_ message: GossipMessage) -> Bool {
+    package static func isAllowedFromObserver(_ message: GossipMessage) -> Bool {
         switch message {
         case .digest, .fetch: true
         default: false
@@ -25,7 +25,7 @@ extension GossipMachine {
         if remote.cutoff != departedCutoff {
             return send(.digest(tableDigest), to: observer, on: connection)
         }
-        if remote.low == digest, remote.high == secondSum { return }
+        if remote.low == digest, remote.high == secondDigest { return }
         sendSummaries(Self.everyRange, departedCutoff, to: observer, on: connection)
     }
 
@@ -64,7 +64,7 @@ extension GossipMachine {
     }
 
     /// Adopts the peer's purge cutoff, whether it is earlier or later than the local one, and repeats the sync.
-    mutating func takeCutoff(_ remote: TableDigest, of peer: PeerID) {
+    mutating func adoptCutoff(_ remote: TableDigest, of peer: PeerID) {
         guard remote.cutoff != departedCutoff else { return }
         departedCutoff = remote.cutoff
         for member in departed() where member.since < remote.cutoff { drop(member) }

@@ -17,7 +17,7 @@ extension GossipMachine {
     mutating func startPeriod() {
         endProbe()
         probeAt = now + period
-        keepHouse()
+        runMaintenance()
         if configuration.isObserver { return observe() }
         guard let target = nextTarget() else { return }
         sequence &+= 1
@@ -29,13 +29,13 @@ extension GossipMachine {
     /// Returns the next present member in the round, and shuffles a new round when this one ends. O(members) once per round.
     private mutating func nextTarget() -> PeerID? {
         for _ in 0..<2 {
-            while lapPosition < lap.count {
-                let target = lap[lapPosition]
-                lapPosition += 1
+            while probeRoundIndex < probeRound.count {
+                let target = probeRound[probeRoundIndex]
+                probeRoundIndex += 1
                 if let member = members[target], member.status.isPresent { return target }
             }
-            lap = probed().shuffled(using: &random)
-            lapPosition = 0
+            probeRound = probed().shuffled(using: &random)
+            probeRoundIndex = 0
         }
         return nil
     }
@@ -47,10 +47,10 @@ extension GossipMachine {
     }
 
     /// Inserts a new member at a random position in the rest of the probe round.
-    mutating func addToLap(_ id: PeerID) {
+    mutating func addToProbeRound(_ id: PeerID) {
         guard presentCount <= configuration.fullMeshMax, !configuration.isObserver else { return }
-        let left = lap.count - lapPosition
-        lap.insert(id, at: lapPosition + random.below(left + 1))
+        let left = probeRound.count - probeRoundIndex
+        probeRound.insert(id, at: probeRoundIndex + random.below(left + 1))
     }
 
     // MARK: Steps
@@ -63,7 +63,7 @@ extension GossipMachine {
         if current.step < pings {
             ping(current.target, current.sequence)
         } else {
-            if current.step == pings { askRelays() }
+            if current.step == pings { requestIndirectProbes() }
             if current.step - pings < configuration.freshDialsMax { dialFresh(current.target) }
         }
         probe?.step += 1
@@ -82,14 +82,14 @@ extension GossipMachine {
     }
 
     private mutating func ping(_ target: PeerID, _ sequence: UInt64) {
-        post(.ping(sequence: sequence, placement: digest, claims: takeClaims()), to: target)
+        post(.ping(sequence: sequence, placement: digest, updates: takeUpdates()), to: target)
     }
 
-    private mutating func askRelays() {
+    private mutating func requestIndirectProbes() {
         guard let current = probe else { return }
         let chosen = randomMembers(configuration.relays, except: [current.target]) { $0.status == .alive }
         probe?.relays = chosen.count
-        for peer in chosen { post(.relay(sequence: current.sequence, target: current.target, claims: takeClaims()), to: peer) }
+        for peer in chosen { post(.relay(sequence: current.sequence, target: current.target, updates: takeUpdates()), to: peer) }
     }
 
     /// Ends the current probe, and suspects its target if it did not respond.
@@ -102,7 +102,7 @@ extension GossipMachine {
         let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
         changeHealth(by: ended.relays > 0 ? max(0, missing) : 1)
         trace(.probeFailed(ended.target))
-        if now < judgesAt { return }
+        if now < suspicionsResumeAt { return }
         suspect(member)
     }
 
@@ -113,10 +113,10 @@ extension GossipMachine {
         if let current = probe, current.sequence == sequence { probeSucceeded(measured: current.step == 1 && current.target == peer) }
         if let relay = relays[sequence], relay.target == peer {
             relays[sequence] = nil
-            post(.ack(sequence: relay.sequence, placement: digest, claims: takeClaims()), to: relay.asker)
+            post(.ack(sequence: relay.sequence, placement: digest, updates: takeUpdates()), to: relay.requester)
         }
-        if links.change(peer, { $0.suspicion?.sequence == sequence }) == true { lift(peer) }
-        answerOfCase(peer, sequence)
+        if links.change(peer, { $0.suspicion?.sequence == sequence }) == true { clearSuspicion(peer) }
+        handleCrashVoteAck(peer, sequence)
     }
 
     mutating func probeSucceeded(measured: Bool) {
@@ -138,10 +138,10 @@ extension GossipMachine {
 
     mutating func relay(_ requestSequence: UInt64, to target: PeerID, for requester: PeerID) {
         guard target != me.id, members[target]?.status.isPresent == true, relays.count < Self.relaysMax else {
-            return post(.nack(sequence: requestSequence, claims: takeClaims()), to: requester)
+            return post(.nack(sequence: requestSequence, updates: takeUpdates()), to: requester)
         }
         sequence &+= 1
-        relays[sequence] = Relay(asker: requester, sequence: requestSequence, target: target)
+        relays[sequence] = Relay(requester: requester, sequence: requestSequence, target: target)
         ping(target, sequence)
         after(configuration.nackAfter, .relayNack(sequence))
         after(max(configuration.period, configuration.nackAfter * 2), .relayOver(sequence))
@@ -149,7 +149,7 @@ extension GossipMachine {
 
     mutating func sendNack(_ sequence: UInt64) {
         guard let relay = relays[sequence] else { return }
-        post(.nack(sequence: relay.sequence, claims: takeClaims()), to: relay.asker)
+        post(.nack(sequence: relay.sequence, updates: takeUpdates()), to: relay.requester)
     }
 
     mutating func nacked(_ sequence: UInt64) {

@@ -2,15 +2,15 @@ internal import PeerCacheCore
 
 /// Suspicions. Each confirmation shortens the timeout. The suspect can refute at any time and is challenged before it is declared dead.
 extension GossipMachine {
-    /// Suspects a member because a local probe failed, or because a full sync reported it as dead in `verdict`.
-    mutating func suspect(_ member: Member, verdict: Member? = nil) {
+    /// Suspects a member because a local probe failed, or because a full sync reported it as dead in `deathReport`.
+    mutating func suspect(_ member: Member, deathReport: Member? = nil) {
         let peer = member.record.id
         switch member.status {
         case .alive:
             put(Member(member.record, status: .suspect), over: member)
             startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
-            spread(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
-        case .suspect: heardSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
+            enqueueUpdate(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
+        case .suspect: recordSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
         case .leaving:
             // A leaving member holds no slots, so this is not gossiped. It still times out, so that no member stays `leaving` forever.
             if links.change(peer, { $0.suspicion == nil }) == true {
@@ -18,8 +18,8 @@ extension GossipMachine {
             }
         case .left, .dead: return
         }
-        if let verdict { links.change(peer) { $0.suspicion?.verdict = verdict } }
-        if let suspicion = links[peer]?.suspicion, suspicion.pushes == 0 { push(peer, suspicion.generation) }
+        if let deathReport { links.change(peer) { $0.suspicion?.deathReport = deathReport } }
+        if let suspicion = links[peer]?.suspicion, suspicion.periodicChallenges == 0 { sendPeriodicChallenge(peer, suspicion.generation) }
     }
 
     mutating func startSuspicion(of peer: PeerID, incarnation: UInt32, accuser: UInt32) {
@@ -43,7 +43,7 @@ extension GossipMachine {
         suspicion.accusers.append(accuser)
         links.change(peer) { $0.suspicion = suspicion }
         scheduleEnd(of: suspicion, about: peer)
-        if members[peer]?.status == .suspect { spread(peer, withRecord: false, accuser: accuser, urgently: false) }
+        if members[peer]?.status == .suspect { enqueueUpdate(peer, withRecord: false, accuser: accuser, urgently: false) }
     }
 
     private mutating func scheduleEnd(of suspicion: Suspicion, about peer: PeerID) {
@@ -61,24 +61,24 @@ extension GossipMachine {
         return suspicion.startedAt + max(wait, suspicion.shortest)
     }
 
-    mutating func suspicionRanOut(_ peer: PeerID, _ generation: UInt64) {
+    mutating func suspicionTimedOut(_ peer: PeerID, _ generation: UInt64) {
         guard let member = members[peer], member.status.isPresent, var suspicion = links[peer]?.suspicion,
             suspicion.generation == generation, case .running = suspicion.phase, end(of: suspicion) <= now
         else { return }
-        if now < judgesAt { return timers.add(.suspicion(peer, generation: generation), at: judgesAt.nanoseconds) }
-        suspicion.phase = .verifying(verdict: nil)
+        if now < suspicionsResumeAt { return timers.add(.suspicion(peer, generation: generation), at: suspicionsResumeAt.nanoseconds) }
+        suspicion.phase = .verifying(deathReport: nil)
         startVerifying(peer, suspicion)
     }
 
     // MARK: Challenges
 
-    mutating func push(_ peer: PeerID, _ generation: UInt64) {
+    mutating func sendPeriodicChallenge(_ peer: PeerID, _ generation: UInt64) {
         guard let suspicion = links[peer]?.suspicion, suspicion.generation == generation, case .running = suspicion.phase,
-            suspicion.pushes < configuration.pushesMax
+            suspicion.periodicChallenges < configuration.challengesMax
         else { return }
-        links.change(peer) { $0.suspicion?.pushes += 1 }
+        links.change(peer) { $0.suspicion?.periodicChallenges += 1 }
         challenge(peer)
-        after(configuration.pushEvery, .push(peer, generation: generation))
+        after(configuration.challengeInterval, .push(peer, generation: generation))
     }
 
     private mutating func startVerifying(_ peer: PeerID, _ suspicion: Suspicion) {
@@ -95,23 +95,24 @@ extension GossipMachine {
             suspicion.generation == generation, case .verifying(let report) = suspicion.phase
         else { return }
         let done = suspicion.challenges
-        if done >= configuration.verifyChallenges {
-            if now < judgesAt { return timers.add(.challenge(peer, generation: generation), at: judgesAt.nanoseconds) }
+        if done >= configuration.finalChallenges {
+            if now < suspicionsResumeAt { return timers.add(.challenge(peer, generation: generation), at: suspicionsResumeAt.nanoseconds) }
             links.change(peer) { $0.suspicion = nil }
             guard let report else { return declareDead(member, suspicion.successor == nil ? .silent : .replaced) }
             return apply(report)
         }
         links.change(peer) { $0.suspicion?.challenges += 1 }
         challenge(peer)
-        let last = configuration.verifyEvery * max(0, configuration.verifyChallenges - 1)
-        let wait = done + 1 < configuration.verifyChallenges ? configuration.verifyEvery : configuration.verifyWait - last
+        let last = configuration.finalChallengeInterval * max(0, configuration.finalChallenges - 1)
+        let wait =
+            done + 1 < configuration.finalChallenges ? configuration.finalChallengeInterval : configuration.finalChallengeTimeout - last
         after(scaled(wait), .challenge(peer, generation: generation))
     }
 
     /// Sends a challenge on every open connection to the member, and dials a new one.
     private mutating func challenge(_ peer: PeerID) {
         guard let member = members[peer], let link = links[peer], let suspicion = numbered(peer) else { return }
-        let ping = GossipMessage.ping(sequence: suspicion.sequence, placement: digest, claims: [accusation(of: member, suspicion)])
+        let ping = GossipMessage.ping(sequence: suspicion.sequence, placement: digest, updates: [accusation(of: member, suspicion)])
         for open in link.open { send(ping, to: peer, on: open.id) }
         dialFresh(peer)
     }
@@ -127,45 +128,45 @@ extension GossipMachine {
         return suspicion
     }
 
-    private func accusation(of member: Member, _ suspicion: Suspicion) -> MemberClaim {
+    private func accusation(of member: Member, _ suspicion: Suspicion) -> MemberUpdate {
         var accused = member
         accused.status = .suspect
-        if let report = suspicion.verdict { accused = report }
+        if let report = suspicion.deathReport { accused = report }
         if case .verifying(let report?) = suspicion.phase { accused = report }
-        return MemberClaim(accused, accuser: me.id.originTag, withRecord: false)
+        return MemberUpdate(accused, accuser: me.id.originTag, withRecord: false)
     }
 
     /// Sends a challenge as the first message on a new connection to a suspect.
-    mutating func accuseFreshly(_ peer: PeerID, on connection: ConnectionID) {
+    mutating func challengeOnNewConnection(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let suspicion = numbered(peer) else { return }
         let updates = [accusation(of: member, suspicion)]
-        send(.ping(sequence: suspicion.sequence, placement: digest, claims: updates), to: peer, on: connection)
+        send(.ping(sequence: suspicion.sequence, placement: digest, updates: updates), to: peer, on: connection)
     }
 
     /// Challenges a member that another peer reports as dead, but that recently sent a frame to this peer.
-    mutating func doubt(_ report: Member, from sender: PeerID) {
+    mutating func startFinalChallenges(_ report: Member, from sender: PeerID) {
         let peer = report.record.id
         guard let link = links[peer] else { return }
         if case .verifying(_?)? = link.suspicion?.phase { return }
         trace(.verdictChallenged(peer, by: sender))
         var suspicion = link.suspicion ?? Suspicion(incarnation: report.record.incarnation, startedAt: now)
-        suspicion.phase = .verifying(verdict: report)
+        suspicion.phase = .verifying(deathReport: report)
         startVerifying(peer, suspicion)
     }
 
     /// Challenges a member because another peer responded at its address. The challenge says `suspect` rather than `dead`, because no peer
     /// has declared it dead yet, and a member that learns of its own death stops trusting its stored data.
-    mutating func doubt(_ member: Member, replacedBy successor: PeerID) {
+    mutating func startFinalChallenges(_ member: Member, replacedBy successor: PeerID) {
         let peer = member.record.id
         guard let link = links[peer], link.suspicion?.successor == nil else { return }
         var suspicion = link.suspicion ?? Suspicion(incarnation: member.record.incarnation, startedAt: now)
         suspicion.successor = successor
-        if case .running = suspicion.phase { suspicion.phase = .verifying(verdict: nil) }
+        if case .running = suspicion.phase { suspicion.phase = .verifying(deathReport: nil) }
         startVerifying(peer, suspicion)
     }
 
     /// Ends the suspicion because the member responded. Its status in the table stays unchanged until its refutation arrives.
-    mutating func lift(_ peer: PeerID) {
+    mutating func clearSuspicion(_ peer: PeerID) {
         if let suspicion = links[peer]?.suspicion, suspicion.isOfReplacement, let member = members[peer] {
             noteConflict(of: member.record, with: suspicion.successor)
         }
@@ -177,12 +178,12 @@ extension GossipMachine {
 
     mutating func declareDead(_ member: Member, _ cause: DeathCause) {
         put(Member(member.record, status: .dead, cause: cause, since: now.hlc), over: member)
-        spread(member.record.id, withRecord: false, urgently: true)
+        enqueueUpdate(member.record.id, withRecord: false, urgently: true)
     }
 
     /// Marks the member as `left` after its final goodbye.
     mutating func declareLeft(_ member: Member) {
         put(Member(member.record, status: .left, since: now.hlc), over: member)
-        spread(member.record.id, withRecord: false, urgently: true)
+        enqueueUpdate(member.record.id, withRecord: false, urgently: true)
     }
 }

@@ -15,19 +15,19 @@ extension GossipMachine {
 
     private static let sessionsMax = 2
     private static let sessionLimit = Duration.seconds(5)
-    private static let pageMembers = 256
-    private static let pageBytes = 32_768
+    private static let batchMembersMax = 256
+    private static let batchBytesMax = 32_768
     private static let summaryEntriesMax = 1_024
     private static let ranges = 64
     static let everyRange = [Bool](repeating: true, count: ranges)
     private static let commandEvery = Duration.milliseconds(200)
 
-    var tableDigest: TableDigest { TableDigest(low: digest, high: secondSum, cutoff: departedCutoff) }
+    var tableDigest: TableDigest { TableDigest(low: digest, high: secondDigest, cutoff: departedCutoff) }
 
     // MARK: Starting
 
-    mutating func syncWithSomebody() {
-        syncAt = now + random.around(configuration.syncEvery)
+    mutating func syncWithRandomMember() {
+        syncAt = now + random.jittered(configuration.syncEvery)
         if let peer = randomMembers(1).first { sendDigest(to: peer) }
     }
 
@@ -50,10 +50,10 @@ extension GossipMachine {
     mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if remote.cutoff < departedCutoff {
             // The peer still has members that we have purged. Reply with our higher cutoff, which it will use, so this cannot loop.
-            if remote.low == digest, remote.high == secondSum { return }
+            if remote.low == digest, remote.high == secondDigest { return }
             return send(.digest(tableDigest), to: peer, on: connection)
         }
-        var (low, high) = (digest, secondSum)
+        var (low, high) = (digest, secondDigest)
         if remote.cutoff > departedCutoff {
             for member in members.values where !isListed(member, remote.cutoff) {
                 low = low &- member.digestPart
@@ -61,7 +61,7 @@ extension GossipMachine {
             }
         }
         guard low != remote.low || high != remote.high else { return }
-        if members.count <= Self.pageMembers { return sendSummaries(Self.everyRange, remote.cutoff, to: peer, on: connection) }
+        if members.count <= Self.batchMembersMax { return sendSummaries(Self.everyRange, remote.cutoff, to: peer, on: connection) }
         send(.ranges(cutoff: remote.cutoff, sums: rangeSums(remote.cutoff)), to: peer, on: connection)
     }
 
@@ -165,15 +165,15 @@ extension GossipMachine {
         if let index = syncs.firstIndex(where: { $0.peer == peer }) {
             let known = syncs[index].remaining.count + syncs[index].asked.count
             syncs[index].remaining += ids.prefix(max(0, configuration.membersMax - known))
-            if syncs[index].asked.isEmpty { nextPage(index, on: connection) }
+            if syncs[index].asked.isEmpty { requestNextBatch(index, on: connection) }
         } else if syncs.count < Self.sessionsMax {
             syncs.append(SyncSession(peer: peer, connection: connection, remaining: ids, movedAt: now))
-            nextPage(syncs.count - 1, on: connection)
+            requestNextBatch(syncs.count - 1, on: connection)
         }
     }
 
-    private mutating func nextPage(_ index: Int, on connection: ConnectionID) {
-        let batch = Array(syncs[index].remaining.prefix(Self.pageMembers))
+    private mutating func requestNextBatch(_ index: Int, on connection: ConnectionID) {
+        let batch = Array(syncs[index].remaining.prefix(Self.batchMembersMax))
         guard !batch.isEmpty else {
             syncs.remove(at: index)
             return
@@ -188,16 +188,16 @@ extension GossipMachine {
     /// Responds with as many of the requested entries as fit into a batch. The first entry always fits.
     mutating func answerFetch(of ids: [PeerID], from peer: PeerID, on connection: ConnectionID) {
         var batch: [Member] = [], bytes = 0
-        for id in ids.prefix(Self.pageMembers) {
+        for id in ids.prefix(Self.batchMembersMax) {
             guard let member = members[id] else { continue }
             bytes += member.record.encodedBytesBound + 32
-            if bytes > Self.pageBytes, !batch.isEmpty { break }
+            if bytes > Self.batchBytesMax, !batch.isEmpty { break }
             batch.append(member)
         }
         send(.sync(batch), to: peer, on: connection)
     }
 
-    mutating func takeTable(_ remote: [Member], from peer: PeerID, on connection: ConnectionID) {
+    mutating func mergeSyncBatch(_ remote: [Member], from peer: PeerID, on connection: ConnectionID) {
         guard remote.count <= configuration.membersMax else {
             return trace(.messageTooLarge(from: peer, members: remote.count))
         }
@@ -208,7 +208,7 @@ extension GossipMachine {
         // Request the entries that did not fit again, unless the response contained none of the requested entries.
         if missing.count < syncs[index].asked.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
         syncs[index].asked = []
-        nextPage(index, on: connection)
+        requestNextBatch(index, on: connection)
     }
 
     /// Abandons the syncs on a closed connection, because their responses will never arrive.

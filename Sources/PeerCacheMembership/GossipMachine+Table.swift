@@ -19,22 +19,22 @@ extension GossipMachine {
         if member.status.isPresent, old?.cause == .replaced { noteConflict(of: member.record, with: nil) }
         if let old, old.status.isPresent == member.status.isPresent {
             if old.record.address != member.record.address {
-                placesChanged = true
+                seedsChanged = true
                 dialSoon(id)
             }
         } else if member.status.isPresent {
-            placesChanged = true
+            seedsChanged = true
             originTags[id.originTag] = id
-            addToLap(id)
+            addToProbeRound(id)
             startLink(to: id)
         } else {
-            placesChanged = true
+            seedsChanged = true
             if originTags[id.originTag] == id { originTags[id.originTag] = nil }
             dropLink(to: id)
             if member.status == .dead { retrySoon() }
         }
-        settleCase(of: member)
-        settleVerdict(on: member, over: old)
+        updateCrashVote(of: member)
+        notifyReturningMember(on: member, over: old)
         announce(member, over: old)
     }
 
@@ -50,13 +50,13 @@ extension GossipMachine {
 
     /// Makes sure that a returning member learns that it was declared dead, because a paused process may refute an older suspicion without
     /// knowing that. The report is sent on an open connection and on each new one, until the member's next incarnation confirms it.
-    private mutating func settleVerdict(on member: Member, over old: Member?) {
+    private mutating func notifyReturningMember(on member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
-        let report = old.status == .dead ? MemberClaim(old, withRecord: false) : nil
-        links.change(id) { $0.verdict = report }
+        let report = old.status == .dead ? MemberUpdate(old, withRecord: false) : nil
+        links.change(id) { $0.deathReport = report }
         guard let report, let link = links[id], let connection = preferred(link) else { return }
-        send(.claims(placement: digest, [report]), to: id, on: connection)
+        send(.updates(placement: digest, [report]), to: id, on: connection)
     }
 
     /// Adds the member to the counts and digests if `change` is 1, or removes it if `change` is -1.
@@ -66,7 +66,7 @@ extension GossipMachine {
         if member.status == .suspect { suspectCount += change }
         if !member.status.isPresent { departedCount += change }
         digest = change > 0 ? digest &+ member.digestPart : digest &- member.digestPart
-        secondSum = change > 0 ? secondSum &+ member.secondDigestPart : secondSum &- member.secondDigestPart
+        secondDigest = change > 0 ? secondDigest &+ member.secondDigestPart : secondDigest &- member.secondDigestPart
     }
 
     private mutating func announce(_ member: Member, over old: Member?) {
@@ -75,7 +75,7 @@ extension GossipMachine {
         switch old?.status {
         case nil: emit(.joined(member.record))
         case .dead: emit(.returned(member.record))
-        default: if let old, member.status.isPresent, !old.record.saysTheSame(as: member.record) { emit(.updated(member.record)) }
+        default: if let old, member.status.isPresent, !old.record.hasSameContents(as: member.record) { emit(.updated(member.record)) }
         }
         guard old?.status != member.status else { return }
         switch member.status {
@@ -96,19 +96,19 @@ extension GossipMachine {
         account(old, -1)
         account(member, 1)
         tableChanged = true
-        spread(me.id, withRecord: withRecord, urgently: true)
+        enqueueUpdate(me.id, withRecord: withRecord, urgently: true)
     }
 
     /// Purges departed members beyond the limit, and emits `placementChanged` if the digest changed. Called after each input.
-    mutating func settleTable() {
-        if placesChanged, placesAt == nil, stage == .joined, !places.isEmpty {
-            placesAt = now + (places.count <= 64 ? Duration.milliseconds(50) : .milliseconds(500))
+    mutating func commitTableChanges() {
+        if seedsChanged, seedsAt == nil, stage == .joined, !seeds.isEmpty {
+            seedsAt = now + (seeds.count <= 64 ? Duration.milliseconds(50) : .milliseconds(500))
         }
-        placesChanged = false
+        seedsChanged = false
         guard tableChanged else { return }
         version += 1
         let limit = max(configuration.departedMax, 4 * presentCount)
-        if departedCount > limit { for member in departed().prefix(departedCount - limit) { forget(member) } }
+        if departedCount > limit { for member in departed().prefix(departedCount - limit) { purge(member) } }
         tableChanged = false
         if digest != announcedDigest {
             announcedDigest = digest
@@ -130,7 +130,7 @@ extension GossipMachine {
     }
 
     /// Purges a departed member because of its age or for lack of space. Advances the cutoff, so that other peers do not add it back.
-    mutating func forget(_ member: Member) {
+    mutating func purge(_ member: Member) {
         departedCutoff = max(departedCutoff, member.since == .max ? .max : member.since + 1)
         drop(member)
     }
@@ -140,7 +140,7 @@ extension GossipMachine {
         account(members[id], -1)
         members[id] = nil
         deaths[id] = nil
-        rests[id] = nil
+        crashVoteCooldowns[id] = nil
         queue.remove(id)
         tableChanged = true
     }
@@ -151,6 +151,6 @@ extension GossipMachine {
         let cutoff = HybridLogicalClock.reading(atMilliseconds: (hours - min(hours, configuration.departedHours)) * 3_600_000)
         guard cutoff > departedCutoff else { return }
         departedCutoff = cutoff
-        for member in departed() where member.since < cutoff { forget(member) }
+        for member in departed() where member.since < cutoff { purge(member) }
     }
 }

@@ -9,7 +9,7 @@ extension GossipMachine {
     func earliestDeadline() -> Instant? {
         var earliest = Int64.max
         for time in [probeAt, stepAt, gossipAt, flushAt, secondFlushAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
-        for time in [resolveAt, retryAt, syncAt, placesAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
+        for time in [resolveAt, retryAt, syncAt, seedsAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
         if let time = timers.earliest { earliest = min(earliest, time) }
         return earliest == .max ? nil : Instant(nanoseconds: earliest)
     }
@@ -20,11 +20,11 @@ extension GossipMachine {
     mutating func runTimers() {
         if isDue(resolveAt) { resolve() }
         if isDue(retryAt) { retryDeadMember() }
-        if isDue(syncAt) { syncWithSomebody() }
-        if isDue(placesAt) {
-            placesAt = nil
-            refreshPlaces()
-            dialPlaces()
+        if isDue(syncAt) { syncWithRandomMember() }
+        if isDue(seedsAt) {
+            seedsAt = nil
+            refreshSeeds()
+            dialSeeds()
         }
         for _ in 0..<Self.timersPerTurn {
             guard let task = timers.popDue(at: now.nanoseconds) else { break }
@@ -36,15 +36,15 @@ extension GossipMachine {
 
     private mutating func run(_ task: Task) {
         switch task {
-        case .suspicion(let peer, let generation): suspicionRanOut(peer, generation)
-        case .push(let peer, let generation): push(peer, generation)
+        case .suspicion(let peer, let generation): suspicionTimedOut(peer, generation)
+        case .push(let peer, let generation): sendPeriodicChallenge(peer, generation)
         case .challenge(let peer, let generation): verify(peer, generation)
         case .dial(let peer): dialIsDue(peer)
         case .dialOverdue(let id): dialIsOverdue(id)
         case .relayNack(let sequence): sendNack(sequence)
         case .relayOver(let sequence): relays[sequence] = nil
-        case .caseDial(let peer, let generation): dialForCase(peer, generation)
-        case .caseReview(let peer, let generation): reviewCase(peer, generation)
+        case .caseDial(let peer, let generation): dialForCrashVote(peer, generation)
+        case .caseReview(let peer, let generation): expireCrashVote(peer, generation)
         }
     }
 
@@ -61,7 +61,7 @@ extension GossipMachine {
     mutating func changeHealth(by change: Int) { healthScore = max(0, min(7, healthScore + change)) }
 
     /// Extends all timeouts after the process was paused or the host was overloaded, because silence during that time proves nothing.
-    mutating func stoodStill(for lateness: Duration) {
+    mutating func handleLocalPause(for lateness: Duration) {
         trace(.stoodStill(lateness))
         changeHealth(by: 1)
         timers.delayAll(by: lateness.nanosecondsSaturating)
@@ -73,23 +73,23 @@ extension GossipMachine {
             probe = current
         }
         links.updateAll { _, link in
-            link.heardAt = min(now, link.heardAt + lateness)
+            link.lastReceivedAt = min(now, link.lastReceivedAt + lateness)
             for index in link.open.indices {
-                link.open[index].heardAt = min(now, link.open[index].heardAt + lateness)
-                link.open[index].askedAt = link.open[index].askedAt.map { min(now, $0 + lateness) }
+                link.open[index].lastReceivedAt = min(now, link.open[index].lastReceivedAt + lateness)
+                link.open[index].unansweredPingAt = link.open[index].unansweredPingAt.map { min(now, $0 + lateness) }
             }
             if let started = link.suspicion?.startedAt { link.suspicion?.startedAt = started + lateness }
         }
-        delayCases(by: lateness)
-        votesAt = now + .seconds(1)
+        delayCrashVotes(by: lateness)
+        votingResumesAt = now + .seconds(1)
         guard lateness > .seconds(2) else { return }
-        judgesAt = now + .seconds(1)
+        suspicionsResumeAt = now + .seconds(1)
         if let peer = randomMembers(1).first { sendDigest(to: peer) }
     }
 
     // MARK: Periodic maintenance
 
-    mutating func keepHouse() {
+    mutating func runMaintenance() {
         if configuration.isObserver { return dropOldSyncs() }
         moveCutoff()
         refreshWatched()
@@ -99,7 +99,7 @@ extension GossipMachine {
         }
         dropOldSyncs()
         noteIsolation()
-        rests.removeAll { _, until in until <= now }
+        crashVoteCooldowns.removeAll { _, until in until <= now }
     }
 
     /// Emits `isolated` if more than half of the members of a minute ago are now suspect or dead. Members that restarted, including this
@@ -110,7 +110,7 @@ extension GossipMachine {
         if historyAt.map({ $0 <= now }) ?? true {
             historyAt = now + Self.historyEvery
             if placedHistory.count >= Self.historyMax { placedHistory.removeFirst() }
-            placedHistory.append(Placed(others: others, deaths: deathCount, left: leftCount))
+            placedHistory.append(MemberCountSample(others: others, deaths: deathCount, left: leftCount))
             let oldest = placedHistory[0].deaths
             deaths.removeAll { _, number in number <= oldest }
         }
@@ -129,7 +129,7 @@ extension GossipMachine {
     }
 
     /// A periodic sample of the member counts, used to detect isolation.
-    struct Placed: Sendable {
+    struct MemberCountSample: Sendable {
         /// The number of placed members, excluding this peer.
         var others: Int
         /// The value of ``GossipMachine/deathCount``.

@@ -35,7 +35,7 @@ package struct GossipMachine: Sendable {
     var version: UInt64 = 1
     /// The two checksums of the table (``MembershipView/digest``), which are updated incrementally.
     var digest: UInt64 = 0
-    var secondSum: UInt64 = 0
+    var secondDigest: UInt64 = 0
     /// The digest in the most recent `placementChanged` event.
     var announcedDigest: UInt64 = 0
     /// Members that departed before this HLC reading are purged and not added again.
@@ -52,8 +52,8 @@ package struct GossipMachine: Sendable {
     var dialQueue: [PeerID] = []
 
     /// The order in which members are probed in the current round.
-    var lap: [PeerID] = []
-    var lapPosition = 0
+    var probeRound: [PeerID] = []
+    var probeRoundIndex = 0
     /// The members that this peer watches, and those that watch it. Maintained only in clusters larger than `fullMeshMax`.
     var watched: [PeerID] = []
     var watchingMe: [PeerID] = []
@@ -73,8 +73,8 @@ package struct GossipMachine: Sendable {
     var lastFlushedTo: [PeerID] = []
     var isUrgent = false
 
-    var places = SortedMap<PeerAddress, Place>()
-    var foreign = SortedMap<PeerAddress, ForeignPlace>()
+    var seeds = SortedMap<PeerAddress, Seed>()
+    var foreign = SortedMap<PeerAddress, ForeignAddress>()
     /// The addresses at which a dial reached this process, and when each may be dialled again. At most `ownAddressesMax` entries.
     var ownAddresses = SortedMap<PeerAddress, Instant>()
     var hadContact: Bool { contactAt != nil }
@@ -86,8 +86,8 @@ package struct GossipMachine: Sendable {
     /// On an observer, the time at which each known member was first missing from a summary.
     var unlisted = SortedMap<PeerID, Instant>()
     var syncs: [SyncSession] = []
-    var cases = SortedMap<PeerID, Case>()
-    var rests = SortedMap<PeerID, Instant>()
+    var crashVotes = SortedMap<PeerID, CrashVote>()
+    var crashVoteCooldowns = SortedMap<PeerID, Instant>()
     var warnings = SortedMap<Warning, Instant>()
 
     // The deadlines of the recurring tasks. `nil` means that the task is not scheduled.
@@ -99,19 +99,19 @@ package struct GossipMachine: Sendable {
     var resolveAt: Instant?
     var retryAt: Instant?
     var syncAt: Instant?
-    var placesAt: Instant?
+    var seedsAt: Instant?
     var timers = TimerQueue<Task>()
     var generation: UInt64 = 0
     var slowRetryAt = Instant.zero
     var retries: UInt64 = 0
     /// No member is declared dead for being unresponsive before this time, because this peer was paused and may have missed updates.
-    var judgesAt = Instant.zero
-    var votesAt = Instant.zero
+    var suspicionsResumeAt = Instant.zero
+    var votingResumesAt = Instant.zero
     var contactAt: Instant?
     var isIsolated = false
-    var placedHistory: [Placed] = []
+    var placedHistory: [MemberCountSample] = []
     var historyAt: Instant?
-    var heardAnybodyAt: Instant?
+    var lastMessageAt: Instant?
     var idleAt: Instant?
     /// The time since which every placement digest received has differed from the local one.
     var differsSince: Instant?
@@ -120,10 +120,10 @@ package struct GossipMachine: Sendable {
     var now = Instant.zero
     var effects: [Effect] = []
     var tableChanged = false
-    var placesChanged = false
+    var seedsChanged = false
 
     /// When this peer last dialled a process that may have the same origin tag.
-    var twinSoughtAt: Instant?
+    var duplicateCheckedAt: Instant?
 
     static let ownAddressesMax = 64
     private static let roundsPerTurn = 8
@@ -146,7 +146,7 @@ package struct GossipMachine: Sendable {
         originTags[me.id.originTag] = me.id
         digest = member.digestPart
         announcedDigest = digest
-        secondSum = member.secondDigestPart
+        secondDigest = member.secondDigestPart
     }
 
     /// When the transport's single timer should deliver the next ``Input/tick``. `nil` before the first input and after stopping.
@@ -158,7 +158,7 @@ package struct GossipMachine: Sendable {
         swap(&self.effects, &effects)
         defer { swap(&self.effects, &effects) }
         if stage == .stopped { return refuseAfterStop(input) }
-        startTurn(at: now)
+        beginInput(at: now)
         switch input {
         case .message(let message, let peer, let connection): receive(message, from: peer, on: connection)
         case .connection(let id, .established(let record)): established(id, record)
@@ -170,30 +170,30 @@ package struct GossipMachine: Sendable {
                 ended(id, outcome)
             }
         case .observer(let observer, let message, let connection): answer(message, of: observer, on: connection)
-        case .clockSkew(let address): meetForeigner(at: address, .clock)
+        case .clockSkew(let address): handleForeignAddress(at: address, .clock)
         case .discovered(let addresses, let failed): discovered(addresses, failed: failed)
         case .nameUnknown: namesAreUnknown()
         case .command(let command): perform(command)
         case .tick: break
         }
-        finishTurn()
+        finishInput()
     }
 
-    private mutating func startTurn(at time: Instant) {
+    private mutating func beginInput(at time: Instant) {
         now = Instant(nanoseconds: max(time.nanoseconds, now.nanoseconds), hlc: max(time.hlc, now.hlc))
         if probeAt == nil {
             probeAt = now + random.duration(upTo: configuration.period)
-            syncAt = now + random.around(configuration.syncEvery)
+            syncAt = now + random.jittered(configuration.syncEvery)
         }
-        if let nextDeadline, now - nextDeadline > configuration.latenessMin { stoodStill(for: now - nextDeadline) }
+        if let nextDeadline, now - nextDeadline > configuration.pauseThreshold { handleLocalPause(for: now - nextDeadline) }
     }
 
-    private mutating func finishTurn() {
+    private mutating func finishInput() {
         // A task can make more work due immediately, such as a dial for a message. This settles within two or three rounds.
         for _ in 0..<Self.roundsPerTurn {
             runTimers()
             if stage == .stopped { return nextDeadline = nil }
-            settleTable()
+            commitTableChanges()
             planSends()
             nextDeadline = earliestDeadline()
             guard let nextDeadline, nextDeadline <= now else { return }
@@ -206,7 +206,9 @@ package struct GossipMachine: Sendable {
     }
 
     /// Whether no updates, syncs, suspicions or crash votes are pending. Used by tests.
-    package var isCalm: Bool { queue.isEmpty && cases.isEmpty && syncs.isEmpty && links.values.allSatisfy { $0.suspicion == nil } }
+    package var isQuiescent: Bool {
+        queue.isEmpty && crashVotes.isEmpty && syncs.isEmpty && links.values.allSatisfy { $0.suspicion == nil }
+    }
 
     /// Returns the ID for the transport's `number`th accepted connection by setting the top bit. `number` must be below 2^63.
     package static func inbound(_ number: UInt64) -> ConnectionID { number | 1 << 63 }

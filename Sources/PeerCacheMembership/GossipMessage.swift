@@ -1,7 +1,7 @@
 package import PeerCacheCore
 
 /// A gossip update about one member. It is the member's table entry, without the record if the receiver should already have it.
-package struct MemberClaim: Hashable, Sendable {
+package struct MemberUpdate: Hashable, Sendable {
     package var id: PeerID
     package var incarnation: UInt32
     package var status: MemberStatus
@@ -10,7 +10,7 @@ package struct MemberClaim: Hashable, Sendable {
     /// See ``Member/since``.
     package var since: UInt64
     /// The record's ``MemberRecord/hlc``. A receiver that has a record with the same value already knows the contents.
-    package var content: UInt64
+    package var recordTimestamp: UInt64
     /// For a suspicion, the origin tag of the peer that found the member unresponsive. Different accusers confirm each other.
     package var accuser: UInt32
     /// The full record, included if the receiver may lack it.
@@ -22,7 +22,7 @@ package struct MemberClaim: Hashable, Sendable {
         status = member.status
         cause = member.cause
         since = member.since
-        content = member.record.hlc
+        recordTimestamp = member.record.hlc
         self.accuser = accuser
         record = withRecord ? member.record : nil
     }
@@ -104,14 +104,14 @@ package struct TableSummary: Hashable, Sendable {
 /// A message of the membership protocol. It has no sender field, because the connection's authenticated peer is the sender.
 package enum GossipMessage: Hashable, Sendable {
     /// A probe, which expects an `ack` on the same connection. It is a challenge if its updates accuse the receiver.
-    case ping(sequence: UInt64, placement: UInt64, claims: [MemberClaim])
-    case ack(sequence: UInt64, placement: UInt64, claims: [MemberClaim])
+    case ping(sequence: UInt64, placement: UInt64, updates: [MemberUpdate])
+    case ack(sequence: UInt64, placement: UInt64, updates: [MemberUpdate])
     /// Reports that the target of a `relay` has not responded to the sender yet.
-    case nack(sequence: UInt64, claims: [MemberClaim])
+    case nack(sequence: UInt64, updates: [MemberUpdate])
     /// Asks the receiver to ping the target and forward its response.
-    case relay(sequence: UInt64, target: PeerID, claims: [MemberClaim])
+    case relay(sequence: UInt64, target: PeerID, updates: [MemberUpdate])
     /// Spreads membership updates.
-    case claims(placement: UInt64, [MemberClaim])
+    case updates(placement: UInt64, [MemberUpdate])
     case accusation(Accusation)
     /// Starts a full sync. If the tables differ, the receiver responds with `summary` or `ranges`.
     case digest(TableDigest)

@@ -8,14 +8,14 @@ extension GossipMachine {
         struct Open: Sendable {
             var id: ConnectionID
             /// When the last frame arrived, or when the handshake finished if none has.
-            var heardAt: Instant
+            var lastReceivedAt: Instant
             /// When the first ping since the last received frame was sent.
-            var askedAt: Instant?
+            var unansweredPingAt: Instant?
         }
         /// The open connections, oldest first. There are at most `Link.openMax`.
         var open: [Open] = []
         /// The time of the last frame or handshake on any connection. Initially, the time at which the member became known.
-        var heardAt: Instant
+        var lastReceivedAt: Instant
         /// The time of the next dial, if one is scheduled.
         var dialAt: Instant?
         /// The number of dials in flight to the member, for any purpose.
@@ -27,9 +27,9 @@ extension GossipMachine {
         var syncedAt: Instant?
         var suspicion: Suspicion?
         /// When the member was last told that it has been declared dead.
-        var toldAt: Instant?
+        var deathReportSentAt: Instant?
         /// The death report that the member has returned from, possibly without seeing it. Cleared by the member's next incarnation.
-        var verdict: MemberClaim?
+        var deathReport: MemberUpdate?
         /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
         /// When a connection last ended with a protocol error, and the reconnect delay that followed.
@@ -45,8 +45,8 @@ extension GossipMachine {
         enum Phase: Sendable {
             /// The timeout is running, and the member may refute.
             case running
-            /// The final challenges are being sent. `verdict` is another peer's death report, or `nil` if this peer is deciding.
-            case verifying(verdict: Member?)
+            /// The final challenges are being sent. `deathReport` is another peer's death report, or `nil` if this peer is deciding.
+            case verifying(deathReport: Member?)
         }
         var phase = Phase.running
         var incarnation: UInt32
@@ -61,11 +61,11 @@ extension GossipMachine {
         /// The sequence number of the challenges.
         var sequence: UInt64 = 0
         /// The death report from a full sync that caused the suspicion. Challenges include it, so that the member learns of it.
-        var verdict: Member?
+        var deathReport: Member?
         /// Another peer that responded at the member's address. The cause of death would be `replaced`. If both respond, both stay.
         var successor: PeerID?
         /// The number of challenges sent while the timeout is running. Only a peer that suspects the member itself sends them.
-        var pushes = 0
+        var periodicChallenges = 0
         /// The number of final challenges sent.
         var challenges = 0
 
@@ -91,7 +91,7 @@ extension GossipMachine {
 
     /// An indirect probe that this peer performs for another member.
     struct Relay: Sendable {
-        var asker: PeerID
+        var requester: PeerID
         var sequence: UInt64
         var target: PeerID
     }
@@ -107,14 +107,14 @@ extension GossipMachine {
             case evidence(PeerID)
             case candidate, deadMember
             /// Checks a process that may have this peer's origin tag.
-            case twin
+            case duplicate
             /// Checks a new member's advertised address. The connection itself is not needed.
             case dialBack(PeerID)
 
             var member: PeerID? {
                 switch self {
                 case .member(let peer), .fresh(let peer), .evidence(let peer), .dialBack(let peer): peer
-                case .candidate, .deadMember, .twin: nil
+                case .candidate, .deadMember, .duplicate: nil
                 }
             }
         }
@@ -124,7 +124,7 @@ extension GossipMachine {
     }
 
     /// The dial state of an address returned by discovery.
-    struct Place: Sendable {
+    struct Seed: Sendable {
         var dialAt: Instant
         var backoff: Duration
         /// A hash of this peer's ID and the address. Each peer dials in its own order, which spreads a mass start over the seeds.
@@ -139,8 +139,8 @@ extension GossipMachine {
     }
 
     /// An address at which something other than a compatible peer of this cluster responded.
-    struct ForeignPlace: Sendable {
-        var restUntil: Instant
+    struct ForeignAddress: Sendable {
+        var retryAt: Instant
         var warnedAt: Instant
         var reason: ForeignReason
     }

@@ -111,7 +111,7 @@ package enum GossipTrace: Hashable, Sendable {
     case crashProven(PeerID, by: [UInt32])
     /// A crash vote ended without confirming a crash, because the member showed that it is alive or the vote timed out.
     case caseClosed(PeerID)
-    /// A crash vote was not opened because `casesMax` are already open.
+    /// A crash vote was not opened because `crashVotesMax` are already open.
     case casesFull(PeerID)
 }
 
@@ -120,8 +120,8 @@ extension GossipMachine {
     package enum Input: Hashable, Sendable {
         /// A message from a member. `from` is the authenticated peer at the other end of the connection.
         case message(GossipMessage, from: PeerID, on: ConnectionID)
-        case connection(ConnectionID, Evidence)
-        /// A request from an observer (``GossipMachine/isObserversQuestion(_:)``). The machine does not track observers' connections.
+        case connection(ConnectionID, ConnectionOutcome)
+        /// A request from an observer (``GossipMachine/isAllowedFromObserver(_:)``). The machine does not track observers' connections.
         case observer(PeerID, GossipMessage, on: ConnectionID)
         /// The peer at this address has a skewed clock, as seen in a frame on an open connection or in a rejected inbound handshake.
         case clockSkew(PeerAddress)
@@ -154,7 +154,7 @@ extension GossipMachine {
 
     /// The outcome of a dial or connection. A dial gets exactly one of `established`, `refused`, `foreign` and `timedOut`. An open
     /// connection ends with exactly one of `resetByPeer`, `closedByPeer` and `timedOut`, even after ``Effect/close(_:_:)``.
-    package enum Evidence: Hashable, Sendable {
+    package enum ConnectionOutcome: Hashable, Sendable {
         /// An outbound or inbound handshake succeeded, with the remote peer's record. If it has this peer's ID, it is another process.
         case established(MemberRecord)
         /// The dial was reset, or was accepted and then closed before the handshake finished.

@@ -143,11 +143,11 @@ private struct MessagePackEntries {
 
     mutating func add(_ name: Range<Int>, _ value: Int, _ source: MessagePackSource) {
         all.append((name, value))
-        if all.count == Self.listMax { for entry in all { note(entry, source) } }
-        if all.count > Self.listMax { note((name, value), source) }
+        if all.count == Self.listMax { for entry in all { index(entry, source) } }
+        if all.count > Self.listMax { index((name, value), source) }
     }
 
-    private mutating func note(_ entry: (name: Range<Int>, value: Int), _ source: MessagePackSource) {
+    private mutating func index(_ entry: (name: Range<Int>, value: Int), _ source: MessagePackSource) {
         if let name = source.text(entry.name) { byName[name] = byName[name] ?? entry.value }
     }
 

@@ -19,7 +19,7 @@ final class MessagePackEncoder: Encoder {
     private var isMixed = false
     private var hasTooDeep = false
     /// The explicitly nested containers, and the offsets at which they are spliced into the buffer.
-    private var sides: [(offset: Int, encoder: MessagePackEncoder)] = []
+    private var nestedContainers: [(offset: Int, encoder: MessagePackEncoder)] = []
 
     private init(_ buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?) {
         (self.buffer, self.parent, self.key) = (buffer, parent, key)
@@ -70,15 +70,15 @@ final class MessagePackEncoder: Encoder {
         if Value.self == URL.self, let url = value as? URL { return buffer.write(url.absoluteString) }
         let encoder = MessagePackEncoder(buffer, parent: parent, key: key)
         try encoder.nesting.check()
-        defer { encoder.letSidesGo() }
+        defer { encoder.releaseNestedContainers() }
         try value.encode(to: encoder)
         try encoder.finish(value)
     }
 
     /// Releases the nested containers' encoders, which would otherwise form a reference cycle with this one.
-    private func letSidesGo() {
-        for nested in sides { nested.encoder.letSidesGo() }
-        sides = []
+    private func releaseNestedContainers() {
+        for nested in nestedContainers { nested.encoder.releaseNestedContainers() }
+        nestedContainers = []
     }
 
     /// Appends an array element, or a map entry with the given key.
@@ -92,12 +92,12 @@ final class MessagePackEncoder: Encoder {
         try Self.write(value, to: buffer, parent: self, key: key)
     }
 
-    fileprivate func addSide(_ key: (any CodingKey)?) -> MessagePackEncoder {
+    fileprivate func addNestedContainer(_ key: (any CodingKey)?) -> MessagePackEncoder {
         begin(key)
         // This method cannot throw, so a container that is too deep is discarded here and `finish` reports the error.
         let isTooDeep = (try? nesting.check()) == nil
         let encoder = MessagePackEncoder(MessagePackBuffer(), parent: isTooDeep ? nil : self, key: key)
-        if isTooDeep { hasTooDeep = true } else { sides.append((buffer.bytes.count, encoder)) }
+        if isTooDeep { hasTooDeep = true } else { nestedContainers.append((buffer.bytes.count, encoder)) }
         return encoder
     }
 
@@ -112,10 +112,10 @@ final class MessagePackEncoder: Encoder {
             throw EncodingError.invalidValue(
                 value, .init(codingPath: codingPath, debugDescription: "encode(to:) wrote no value, or several of different kinds."))
         }
-        if !sides.isEmpty {
+        if !nestedContainers.isEmpty {
             let ownBytes = buffer.bytes[start...]
             var merged: [UInt8] = [], copiedUpTo = start
-            for (offset, encoder) in sides {
+            for (offset, encoder) in nestedContainers {
                 try encoder.finish(value)
                 merged += ownBytes[copiedUpTo..<offset]
                 merged += encoder.buffer.bytes
@@ -141,11 +141,11 @@ private struct MessagePackMap<Key: CodingKey>: KeyedEncodingContainerProtocol {
     func encode(_ value: some MessagePackInteger, forKey key: Key) { encoder.add(key) { $0.write(value) } }
     func encode(_ value: some Encodable, forKey key: Key) throws { try encoder.add(value, key) }
     func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) -> KeyedEncodingContainer<Nested> {
-        encoder.addSide(key).container(keyedBy: type)
+        encoder.addNestedContainer(key).container(keyedBy: type)
     }
-    func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer { encoder.addSide(key).unkeyedContainer() }
-    func superEncoder() -> any Encoder { encoder.addSide(MessagePackKey.super) }
-    func superEncoder(forKey key: Key) -> any Encoder { encoder.addSide(key) }
+    func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer { encoder.addNestedContainer(key).unkeyedContainer() }
+    func superEncoder() -> any Encoder { encoder.addNestedContainer(MessagePackKey.super) }
+    func superEncoder(forKey key: Key) -> any Encoder { encoder.addNestedContainer(key) }
 }
 
 /// Appends values without keys. It also serves as the single-value container, for which the encoder writes no array header.
@@ -162,10 +162,10 @@ private struct MessagePackArray: UnkeyedEncodingContainer, SingleValueEncodingCo
     func encode(_ value: some MessagePackInteger) { encoder.add(nil) { $0.write(value) } }
     func encode(_ value: some Encodable) throws { try encoder.add(value, nil) }
     func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
-        encoder.addSide(nil).container(keyedBy: type)
+        encoder.addNestedContainer(nil).container(keyedBy: type)
     }
-    func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.addSide(nil).unkeyedContainer() }
-    func superEncoder() -> any Encoder { encoder.addSide(nil) }
+    func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.addNestedContainer(nil).unkeyedContainer() }
+    func superEncoder() -> any Encoder { encoder.addNestedContainer(nil) }
 }
 
 /// A coding key for a plain string or an array index.

@@ -11,7 +11,7 @@ final class MessagePackSource {
         /// A map, with the number of key-value pairs that follow.
         case map(Int)
         /// An extension type, which this decoder does not interpret.
-        case foreign
+        case extensionType
     }
 
     struct Malformed: Error { let offset: Int }
@@ -59,7 +59,7 @@ final class MessagePackSource {
         case 0xc0: return (.null, next)
         case 0xc2, 0xc3: return (.bool(tag == 0xc3), next)
         case 0xc4...0xc6: return try range(next, lengthBytes: 1 << (tag - 0xc4)) { .binary($0) }
-        case 0xc7...0xc9: return try range(next, lengthBytes: 1 << (tag - 0xc7), more: 1) { _ in .foreign }
+        case 0xc7...0xc9: return try range(next, lengthBytes: 1 << (tag - 0xc7), extraBytes: 1) { _ in .extensionType }
         case 0xca: return (.float(Float(bitPattern: UInt32(truncatingIfNeeded: try number(next, 4)))), next + 4)
         case 0xcb: return (.double(Double(bitPattern: try number(next, 8))), next + 8)
         case 0xcc...0xcf:
@@ -69,7 +69,7 @@ final class MessagePackSource {
             let size = 1 << (tag - 0xd0), shift = 64 - 8 * size
             let value = Int64(bitPattern: try number(next, size) << shift) >> shift
             return (value < 0 ? .negative(value) : .unsigned(UInt64(value)), next + size)
-        case 0xd4...0xd8: return try range(next, count: 1 + 1 << (tag - 0xd4)) { _ in .foreign }
+        case 0xd4...0xd8: return try range(next, count: 1 + 1 << (tag - 0xd4)) { _ in .extensionType }
         case 0xd9...0xdb: return try range(next, lengthBytes: 1 << (tag - 0xd9)) { .text($0) }
         case 0xdc, 0xdd:
             let size = tag == 0xdc ? 2 : 4
@@ -106,8 +106,8 @@ final class MessagePackSource {
         return (item(start..<start + count), start + count)
     }
 
-    private func range(_ start: Int, lengthBytes: Int, more: Int = 0, _ item: (Range<Int>) -> Item) throws -> (Item, Int) {
-        try range(start + lengthBytes, count: Int(try number(start, lengthBytes)) + more, item)
+    private func range(_ start: Int, lengthBytes: Int, extraBytes: Int = 0, _ item: (Range<Int>) -> Item) throws -> (Item, Int) {
+        try range(start + lengthBytes, count: Int(try number(start, lengthBytes)) + extraBytes, item)
     }
 }
 

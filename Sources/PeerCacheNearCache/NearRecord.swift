@@ -20,7 +20,7 @@ struct NearRecord {
     static let expiresMax: UInt64 = 0xFFFF_FFFF_FFFF
 
     /// Word 0 is the hash, and word 1 a retained reference to the object. Word 2 has the 16-bit epoch and the expiry in monotonic
-    /// milliseconds. Word 3 is the stamp's clock, word 4 has its origin and the cost, and words 5 to 7 are a ``Name``.
+    /// milliseconds. Word 3 is the stamp's clock, word 4 has its origin and the cost, and words 5 to 7 are a ``PackedKey``.
     var words = SIMD8<UInt64>(repeating: 0)
 
     /// Retains the object and copies the key, which must not exceed ``keyBytesMax`` bytes. `cost` is capped at `UInt32.max`, and `expires`
@@ -34,7 +34,7 @@ struct NearRecord {
         words[2] = UInt64(epoch) << 48 | min(expires, Self.expiresMax)
         words[3] = stamp.clock
         words[4] = UInt64(stamp.origin) | UInt64(UInt32(clamping: cost)) << 32
-        var name = Name(cache: cache, key: bytes)
+        var name = PackedKey(cache: cache, key: bytes)
         if bytes.count > Self.inlineKeyBytesMax, let key = bytes.baseAddress {
             let copy = UnsafeMutableRawPointer.allocate(byteCount: bytes.count, alignment: 8)
             copy.copyMemory(from: key, byteCount: bytes.count)
@@ -73,7 +73,7 @@ struct NearRecord {
     /// A cache index and key, packed into a record's last three words. The first word has the cache index, the key's length and key bytes
     /// 16 to 19. The second has bytes 0 to 7 or the address of a long key, and the third has bytes 8 to 15. Names are compared as whole
     /// words, because loading single bytes from words that were just stored stalls the CPU.
-    struct Name {
+    struct PackedKey {
         fileprivate(set) var words: (UInt64, UInt64, UInt64)
         private let key: UnsafeRawBufferPointer
 

@@ -11,7 +11,7 @@ struct NearShard {
     /// After this many second chances, CLOCK ignores reference bits, so that an insertion does not scan the whole shard.
     private static let chancesMax = 64
     /// A new entry is rejected once the clock hand has passed this many records that are used more often.
-    private static let rivalsMax = 8
+    private static let hotterVictimsMax = 8
 
     /// The state that the shard's lock protects.
     struct State {
@@ -20,11 +20,11 @@ struct NearShard {
         fileprivate var sweepPosition = 0
         fileprivate var sketch = NearSketch()
         /// The watermarks of this shard's share of the 4,096 hash ranges.
-        fileprivate let floors: UnsafeMutableBufferPointer<Floor>
+        fileprivate let watermarks: UnsafeMutableBufferPointer<Watermark>
     }
 
     /// The invalidation watermark of a hash range, with the highest invalidated stamp and the number of invalidations.
-    struct Floor {
+    struct Watermark {
         var stamp = Stamp.zero
         var raises: UInt32 = 0
     }
@@ -34,20 +34,20 @@ struct NearShard {
     @inline(__always)
     init(at base: UnsafeMutableRawPointer) { self.base = base }
 
-    func initialize(floorCount: Int) {
+    func initialize(watermarkCount: Int) {
         base.bindMemory(to: Atomic<UInt64>.self, capacity: 2).initialize(to: Atomic(0))
         (base + 8).bindMemory(to: Atomic<UInt64>.self, capacity: 1).initialize(to: Atomic(0))
         table = NearTable(slotCount: NearTable.slotsMin)
         lock.initialize()
-        let watermarks = UnsafeMutableBufferPointer<Floor>.allocate(capacity: floorCount)
-        watermarks.initialize(repeating: Floor())
-        state.initialize(to: State(floors: watermarks))
+        let watermarks = UnsafeMutableBufferPointer<Watermark>.allocate(capacity: watermarkCount)
+        watermarks.initialize(repeating: Watermark())
+        state.initialize(to: State(watermarks: watermarks))
     }
 
     /// Frees the shard's memory. The caller must already have removed all records.
     func destroy() {
         table.deallocate()
-        state.pointee.floors.deallocate()
+        state.pointee.watermarks.deallocate()
         state.pointee.sketch.deallocate()
         state.deinitialize(count: 1)
         lock.destroy()
@@ -73,9 +73,9 @@ struct NearShard {
 
     /// Looks up a key without the lock. Call it between `NearReaders.enter()` and `leave(_:)`.
     @inline(__always)
-    func look(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> NearTable.Look {
+    func lookUp(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> NearTable.LookupResult {
         let before = sequence.pointee.load(ordering: .acquiring)
-        guard before & 1 == 0 else { return .disturbed }
+        guard before & 1 == 0 else { return .interrupted }
         return table.find(hash: hash, cache: cache, key: key) {
             atomicMemoryFence(ordering: .acquiring)
             return sequence.pointee.load(ordering: .relaxed) == before
@@ -88,7 +88,7 @@ struct NearShard {
 
     /// Returns the position of a key's record, even if the record has expired or is stale.
     func position(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Int? {
-        if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUndisturbed: { true }) {
+        if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUnchanged: { true }) {
             return position
         }
         return nil
@@ -97,17 +97,17 @@ struct NearShard {
     func record(_ position: Int) -> NearRecord { NearRecord(table.record(position)) }
 
     /// - Parameter range: The index of the hash range within this shard.
-    func floor(range: Int) -> Floor { state.pointee.floors[range & (state.pointee.floors.count - 1)] }
+    func floor(range: Int) -> Watermark { state.pointee.watermarks[range & (state.pointee.watermarks.count - 1)] }
 
-    func raiseFloor(range: Int, to stamp: Stamp) {
-        let index = range & (state.pointee.floors.count - 1)
-        state.pointee.floors[index].raises &+= 1
-        state.pointee.floors[index].stamp = max(state.pointee.floors[index].stamp, stamp)
+    func raiseWatermark(range: Int, to stamp: Stamp) {
+        let index = range & (state.pointee.watermarks.count - 1)
+        state.pointee.watermarks[index].raises &+= 1
+        state.pointee.watermarks[index].stamp = max(state.pointee.watermarks[index].stamp, stamp)
     }
 
     /// Resets the stamps of all watermarks.
-    func forgetFloors() {
-        for index in 0..<state.pointee.floors.count { state.pointee.floors[index].stamp = .zero }
+    func resetWatermarks() {
+        for index in 0..<state.pointee.watermarks.count { state.pointee.watermarks[index].stamp = .zero }
     }
 
     /// Counts a use of a key and returns an estimate of its recent uses.
@@ -121,7 +121,7 @@ struct NearShard {
     /// Adds a record for a key that has none. Displaced records and replaced tables are appended to `out`.
     func insert(_ record: NearRecord, out: inout NearRetired) {
         if count >= table.recordsMax { grow(out: &out) }
-        changing {
+        withWriteSection {
             if table.place(record.tag, position: count) {
                 table.put(record, at: count)
                 state.pointee.count += 1
@@ -137,14 +137,14 @@ struct NearShard {
     /// Removes a record. This invalidates all positions in the shard.
     func remove(_ position: Int, out: inout NearRetired) {
         let removed = record(position)
-        changing {
+        withWriteSection {
             table.redirect(removed.tag, from: position, to: nil)
             fill(position)
         }
         out.records.append(removed)
     }
 
-    enum Eviction { case evicted, empty, rivalled }
+    enum Eviction { case evicted, empty, notAdmitted }
 
     /// Evicts one record with the CLOCK algorithm. A record is skipped if it was hit since the hand last passed it, or if it is used more
     /// often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
@@ -156,15 +156,15 @@ struct NearShard {
             let position = state.pointee.hand, record = record(position)
             state.pointee.hand += 1
             if isCurrent(record) {
-                if table.marks[position].load(ordering: .relaxed) != 0, chances < Self.chancesMax {
-                    table.marks[position].store(0, ordering: .relaxed)
+                if table.referenceBits[position].load(ordering: .relaxed) != 0, chances < Self.chancesMax {
+                    table.referenceBits[position].store(0, ordering: .relaxed)
                     state.pointee.sketch.add(record.hash)
                     chances += 1
                     continue
                 }
                 if state.pointee.sketch.estimate(record.hash) > frequency {
                     rivals += 1
-                    if rivals >= Self.rivalsMax { return .rivalled }
+                    if rivals >= Self.hotterVictimsMax { return .notAdmitted }
                     continue
                 }
             }
@@ -193,12 +193,12 @@ struct NearShard {
         out.records.reserveCapacity(out.records.count + count)
         for position in 0..<count { out.records.append(record(position)) }
         out.tables.append(table)
-        changing { table = NearTable(slotCount: NearTable.slotsMin) }
+        withWriteSection { table = NearTable(slotCount: NearTable.slotsMin) }
         (state.pointee.count, state.pointee.hand, state.pointee.sweepPosition) = (0, 0, 0)
     }
 
     /// Runs `body` as a write section of the sequence lock.
-    private func changing(_ body: () -> Void) {
+    private func withWriteSection(_ body: () -> Void) {
         let before = sequence.pointee.load(ordering: .relaxed)
         sequence.pointee.store(before &+ 1, ordering: .relaxed)
         atomicMemoryFence(ordering: .releasing)
@@ -212,14 +212,16 @@ struct NearShard {
         guard position != count else { return }
         let last = record(count)
         table.redirect(last.tag, from: count, to: position)
-        table.put(last, at: position, marked: table.marks[count].load(ordering: .relaxed))
+        table.put(last, at: position, marked: table.referenceBits[count].load(ordering: .relaxed))
     }
 
     private func grow(out: inout NearRetired) {
         let old = table, larger = NearTable(slotCount: old.slotCount * 2)
-        for position in 0..<count { larger.put(record(position), at: position, marked: old.marks[position].load(ordering: .relaxed)) }
+        for position in 0..<count {
+            larger.put(record(position), at: position, marked: old.referenceBits[position].load(ordering: .relaxed))
+        }
         out.tables.append(old)
-        changing {
+        withWriteSection {
             table = larger
             // Iterate backwards, so that the last record already has an index slot when it is moved into a gap.
             for position in (0..<count).reversed() where !table.place(record(position).tag, position: position) {

@@ -20,7 +20,7 @@ extension NearStore {
             let sliceBudget = slice
             shard.lock.lock()
             let isAtEnd = shard.sweep(&slice, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
-            for record in out.records { uncount(record) }
+            for record in out.records { releaseCapacity(record) }
             shard.lock.unlock()
             dropped += out.records.count
             retire(out)
@@ -42,22 +42,22 @@ extension NearStore {
             var out = NearRetired()
             shard.lock.lock()
             shard.removeAll(out: &out)
-            for record in out.records { uncount(record) }
+            for record in out.records { releaseCapacity(record) }
             shard.lock.unlock()
             retire(out)
         }
     }
 
     /// Resets the store after the peer's clock has moved backwards, in O(entries + slots). Responses still in flight will not be cached.
-    package func startOver() {
-        suspect(Slot.all)
+    package func reset() {
+        markPossiblyStale(Slot.all)
         for index in 0..<shardCount {
             let shard = shard(at: index)
             shard.lock.lock()
-            shard.forgetFloors()
+            shard.resetWatermarks()
             shard.lock.unlock()
         }
-        for cache in 0..<Self.cachesMax { cacheFloors[cache].store(0, ordering: .relaxed) }
+        for cache in 0..<Self.cachesMax { clearWatermarks[cache].store(0, ordering: .relaxed) }
         removeAll()
     }
 

@@ -66,8 +66,8 @@ extension NearStore {
         let shard = shard(of: key.hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
-        let watermark = shard.floor(range: floorRange(of: key.hash))
-        guard token?.raises == watermark.raises || stamp >= watermark.stamp, stamp.clock > cacheFloor(key.cache),
+        let watermark = shard.floor(range: watermarkIndex(of: key.hash))
+        guard token?.raises == watermark.raises || stamp >= watermark.stamp, stamp.clock > clearWatermark(key.cache),
             token.map({ UInt64($0.epoch) == epoch(of: key.hash, in: key.cache) }) ?? true
         else { return .done(.superseded) }
         if let position = shard.position(hash: key.hash, cache: key.cache, key: key.bytes) {
@@ -84,13 +84,13 @@ extension NearStore {
                     epoch: token?.epoch ?? UInt16(epoch(of: key.hash, in: key.cache)), expires: expires)
                 let before = out.records.count
                 shard.insert(record, out: &out)
-                for displaced in out.records[before...] { uncount(displaced) }
+                for displaced in out.records[before...] { releaseCapacity(displaced) }
                 return .done(.stored)
             }
-            guard isRich(shard) else { break }
+            guard hasAtLeastAverageCount(shard) else { break }
             switch evict(from: shard, forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out) {
             case .evicted: continue
-            case .rivalled: return .done(.notStored)
+            case .notAdmitted: return .done(.notStored)
             case .empty: return .needsRoom(frequency: frequency)
             }
         }
@@ -109,7 +109,7 @@ extension NearStore {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
-        return Token(raises: shard.floor(range: floorRange(of: hash)).raises, epoch: UInt16(epoch(of: hash, in: cache)))
+        return Token(raises: shard.floor(range: watermarkIndex(of: hash)).raises, epoch: UInt16(epoch(of: hash, in: cache)))
     }
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
@@ -121,7 +121,7 @@ extension NearStore {
         var out = NearRetired()
         let shard = shard(of: hash)
         shard.lock.lock()
-        shard.raiseFloor(range: floorRange(of: hash), to: stamp)
+        shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp)
         if let position = shard.position(hash: hash, cache: cache, key: key), shard.record(position).stamp < stamp {
             remove(position, from: shard, out: &out)
         }
@@ -137,7 +137,7 @@ extension NearStore {
         var out = NearRetired()
         let shard = shard(of: hash)
         shard.lock.lock()
-        shard.raiseFloor(range: floorRange(of: hash), to: stamp)
+        shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp)
         while let position = shard.table.find(hash: hash, below: stamp) { remove(position, from: shard, out: &out) }
         shard.lock.unlock()
         retire(out, mayWait: false)
@@ -175,14 +175,14 @@ extension NearStore {
 
     /// Returns whether a shard has at least the average number of entries. Smaller shards evict from the others, which balances the shards
     /// and lets a store with fewer entries than shards work.
-    private func isRich(_ shard: NearShard) -> Bool {
+    private func hasAtLeastAverageCount(_ shard: NearShard) -> Bool {
         shard.count > 0 && shard.count << shardBits >= entries.load(ordering: .relaxed)
     }
 
     /// Removes a record. The caller must hold the shard's lock.
     func remove(_ position: Int, from shard: NearShard, out: inout NearRetired) {
         shard.remove(position, out: &out)
-        if let removed = out.records.last { uncount(removed) }
+        if let removed = out.records.last { releaseCapacity(removed) }
     }
 
     /// Evicts one entry. The caller must hold the shard's lock.
@@ -191,7 +191,7 @@ extension NearStore {
     ) -> NearShard.Eviction {
         let eviction = shard.evict(
             forUse: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
-        if eviction == .evicted, let evicted = out.records.last { uncount(evicted) }
+        if eviction == .evicted, let evicted = out.records.last { releaseCapacity(evicted) }
         return eviction
     }
 
@@ -199,7 +199,7 @@ extension NearStore {
     /// often than the new entry. The caller must not hold any shard's lock.
     private func evictElsewhere(forUse frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired) -> Bool {
         for _ in 0..<shardCount {
-            let shard = shard(at: victim.wrappingAdd(1, ordering: .relaxed).oldValue & (shardCount - 1))
+            let shard = shard(at: nextVictimShard.wrappingAdd(1, ordering: .relaxed).oldValue & (shardCount - 1))
             shard.lock.lock()
             let eviction = evict(from: shard, forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out)
             shard.lock.unlock()
@@ -208,7 +208,7 @@ extension NearStore {
         return false
     }
 
-    func uncount(_ record: NearRecord) {
+    func releaseCapacity(_ record: NearRecord) {
         entries.subtract(1, ordering: .relaxed)
         cost.subtract(record.cost, ordering: .relaxed)
     }
@@ -217,23 +217,23 @@ extension NearStore {
 // MARK: Reclamation
 
 extension NearStore {
-    /// A writer yields to preempted readers at most this many times, and only while retired entries exceed 1/`limboPart` of the limit.
+    /// A writer yields to preempted readers at most this many times, and only while retired entries exceed 1/`retiredCostDivisor` of the limit.
     private static let waitsMax = 32
-    private static let limboPart = 16
+    private static let retiredCostDivisor = 16
 
     /// Destroys unlinked entries once no reader can see them, either now or in a later call. The caller must not hold a lock, because this
     /// may run user code in `deinit`.
     /// - Parameter mayWait: Whether the caller may block briefly. Pass `false` on an event loop.
     func retire(_ retired: NearRetired, mayWait: Bool = true) {
         if !retired.isEmpty {
-            limbo.withLock { $0.append((readers.now, retired)) }
-            limboCost.add(retired.cost, ordering: .relaxed)
-            isLimboEmpty.store(false, ordering: .relaxed)
+            self.retired.withLock { $0.append((readers.now, retired)) }
+            retiredCost.add(retired.cost, ordering: .relaxed)
+            isRetiredEmpty.store(false, ordering: .relaxed)
         }
-        if isLimboEmpty.load(ordering: .relaxed) { return }
+        if isRetiredEmpty.load(ordering: .relaxed) { return }
         collect()
         var waits = 0
-        while mayWait, waits < Self.waitsMax, limboCost.load(ordering: .relaxed) > limits.costMax / Self.limboPart {
+        while mayWait, waits < Self.waitsMax, retiredCost.load(ordering: .relaxed) > limits.costMax / Self.retiredCostDivisor {
             waits += 1
             NearLock.yield()
             collect()
@@ -241,18 +241,18 @@ extension NearStore {
     }
 
     private func collect() {
-        let free = limbo.withLock { pending in
+        let free = self.retired.withLock { pending in
             guard !pending.isEmpty else { return [NearRetired]() }
             let oldest = readers.advance()
             // The list is sorted by epoch, because each epoch was read under this lock.
             let count = pending.firstIndex { $0.epoch >= oldest } ?? pending.count
             let free = pending.prefix(count).map(\.retired)
             pending.removeFirst(count)
-            if pending.isEmpty { isLimboEmpty.store(true, ordering: .relaxed) }
+            if pending.isEmpty { isRetiredEmpty.store(true, ordering: .relaxed) }
             return free
         }
         for retired in free {
-            limboCost.subtract(retired.cost, ordering: .relaxed)
+            retiredCost.subtract(retired.cost, ordering: .relaxed)
             retired.destroy()
         }
     }

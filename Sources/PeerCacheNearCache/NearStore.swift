@@ -18,7 +18,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// header are not charged separately, because the encoded size is only an estimate of the object's size anyway.
     package static let overheadBytes = 96
     /// The number of hash ranges, each of which has one invalidation watermark.
-    static let floorCount = 4096
+    static let watermarkCount = 4096
     static let cachesMax = 4096
 
     /// The capacity of a near cache.
@@ -45,20 +45,20 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     let shardBits: Int
     private let base: UnsafeMutableRawPointer
     /// The clock up to which each cache has been cleared. Entries at or below it are misses.
-    let cacheFloors: UnsafeMutablePointer<Atomic<UInt64>>
+    let clearWatermarks: UnsafeMutablePointer<Atomic<UInt64>>
     /// The epochs of the slots and of the caches. An entry records the sum of the two, and is a miss once that sum has changed. The sum
     /// wraps around after 65,536 changes, but by then a sweep has removed the entry.
     private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     package let readers = NearReaders()
     /// The unlinked entries that a reader may still see, with the reclamation epoch in which they were unlinked.
-    let limbo = Lock<[(epoch: UInt64, retired: NearRetired)]>([])
-    let limboCost = Atomic<Int>(0)
-    let isLimboEmpty = Atomic<Bool>(true)
+    let retired = Lock<[(epoch: UInt64, retired: NearRetired)]>([])
+    let retiredCost = Atomic<Int>(0)
+    let isRetiredEmpty = Atomic<Bool>(true)
     let limits: Limits
     let entries = Atomic<Int>(0), cost = Atomic<Int>(0)
     /// The next shard to evict from when the inserting shard has fewer entries than average.
-    let victim = Atomic<Int>(0)
+    let nextVictimShard = Atomic<Int>(0)
     let sweepShard = Atomic<Int>(0)
 
     /// - Parameter shards: The shard count, rounded up to a power of two in `1...256`. More shards reduce contention between writers, but
@@ -69,22 +69,22 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         shardBits = bits
         self.limits = limits
         base = .allocate(byteCount: NearShard.stride << bits, alignment: 128)
-        cacheFloors = .allocate(capacity: Self.cachesMax)
-        for index in 0..<Self.cachesMax { (cacheFloors + index).initialize(to: Atomic(0)) }
+        clearWatermarks = .allocate(capacity: Self.cachesMax)
+        for index in 0..<Self.cachesMax { (clearWatermarks + index).initialize(to: Atomic(0)) }
         epochs = .allocate(capacity: Slot.count)
         for index in 0..<Slot.count { (epochs + index).initialize(to: Atomic(0)) }
         cacheEpochs = .allocate(capacity: Self.cachesMax)
         for index in 0..<Self.cachesMax { (cacheEpochs + index).initialize(to: Atomic(0)) }
-        for index in 0..<1 << bits { shard(at: index).initialize(floorCount: Self.floorCount >> bits) }
+        for index in 0..<1 << bits { shard(at: index).initialize(watermarkCount: Self.watermarkCount >> bits) }
     }
 
     deinit {
         // There are no readers left, so everything can be destroyed immediately.
         removeAll()
-        for (_, retired) in limbo.withLock({ $0 }) { retired.destroy() }
+        for (_, retired) in self.retired.withLock({ $0 }) { retired.destroy() }
         for index in 0..<shardCount { shard(at: index).destroy() }
         base.deallocate()
-        cacheFloors.deallocate()
+        clearWatermarks.deallocate()
         epochs.deallocate()
         cacheEpochs.deallocate()
         readers.destroy()
@@ -114,10 +114,10 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         guard let line = readers.enter() else { return enterByLock(hash, cache, key, nowMilliseconds) }
         let shard = shard(of: hash)
         for _ in 0..<3 {
-            switch shard.look(hash: hash, cache: cache, key: key) {
+            switch shard.lookUp(hash: hash, cache: cache, key: key) {
             case .found(_, let object, let lifetime, let clock, let mark):
                 let expires = lifetime & NearRecord.expiresMax
-                guard expires > nowMilliseconds, clock > cacheFloor(cache), lifetime &>> 48 == epoch(of: hash, in: cache),
+                guard expires > nowMilliseconds, clock > clearWatermark(cache), lifetime &>> 48 == epoch(of: hash, in: cache),
                     let object = UnsafeRawPointer(bitPattern: UInt(object))
                 else {
                     readers.leave(line)
@@ -129,7 +129,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
             case .missing:
                 readers.leave(line)
                 return nil
-            case .disturbed: continue
+            case .interrupted: continue
             }
         }
         readers.leave(line)
@@ -166,7 +166,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Returns whether a record is valid, which means that it has not expired, been marked as possibly stale, or been cleared.
     @inline(__always)
     func isCurrent(_ record: NearRecord, nowMilliseconds: UInt64) -> Bool {
-        record.expires > nowMilliseconds && record.clock > cacheFloor(record.cache)
+        record.expires > nowMilliseconds && record.clock > clearWatermark(record.cache)
             && UInt64(record.epoch) == epoch(of: record.hash, in: record.cache)
     }
 
@@ -181,12 +181,12 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     /// Turns all entries of these slots into misses, in O(slots), and rejects the responses that are still in flight. The entries keep
     /// their memory until they are swept or evicted.
-    package func suspect(_ slots: some Sequence<Slot>) {
+    package func markPossiblyStale(_ slots: some Sequence<Slot>) {
         for slot in slots { epochs[slot.index].wrappingAdd(1, ordering: .releasing) }
     }
 
-    /// Like `suspect(_:)` for all entries of a cache, in O(1).
-    package func suspect(cache: UInt16) {
+    /// Like `markPossiblyStale(_:)` for all entries of a cache, in O(1).
+    package func markPossiblyStale(cache: UInt16) {
         if Int(cache) < Self.cachesMax { cacheEpochs[Int(cache)].wrappingAdd(1, ordering: .releasing) }
     }
 
@@ -194,16 +194,16 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     /// Returns the clock up to which a cache was cleared. Ignoring the stamp's origin can only cause a harmless extra miss.
     @inline(__always)
-    func cacheFloor(_ cache: UInt16) -> UInt64 {
-        Int(cache) < Self.cachesMax ? cacheFloors[Int(cache)].load(ordering: .relaxed) : .max
+    func clearWatermark(_ cache: UInt16) -> UInt64 {
+        Int(cache) < Self.cachesMax ? clearWatermarks[Int(cache)].load(ordering: .relaxed) : .max
     }
 
     /// Clears a cache in O(1). Entries at or below `stamp` become misses, and such values are rejected from now on. The entries keep their
     /// memory until they are swept or evicted. The watermark never decreases.
-    package func raiseCacheFloor(_ cache: UInt16, to stamp: Stamp) {
+    package func raiseClearWatermark(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
         // `Atomic.max` is not used because it compares as signed, so it would ignore the highest stamp.
-        let watermark = cacheFloors + Int(cache)
+        let watermark = clearWatermarks + Int(cache)
         var seen = watermark.pointee.load(ordering: .relaxed)
         while seen < stamp.clock {
             seen = watermark.pointee.compareExchange(expected: seen, desired: stamp.clock, ordering: .relaxed).original
@@ -222,7 +222,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     func shard(of hash: UInt64) -> NearShard { shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits)))) }
 
     /// Returns the index of a key's watermark within its shard. It consists of the hash's top 12 bits, without the shard bits.
-    func floorRange(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 52) & (Self.floorCount >> shardBits - 1) }
+    func watermarkIndex(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 52) & (Self.watermarkCount >> shardBits - 1) }
 }
 
 /// Memory that a writer has unlinked, and that must not be destroyed until no lock-free reader can see it.

@@ -51,32 +51,32 @@ struct NearTable {
     /// The reference bits of CLOCK, which hits set and the hand clears. They are outside the records, because readers write them. A bit
     /// that is set while its record moves may be lost, or credited to another record.
     @inline(__always)
-    var marks: UnsafeMutablePointer<Atomic<UInt8>> {
+    var referenceBits: UnsafeMutablePointer<Atomic<UInt8>> {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 8))).assumingMemoryBound(to: Atomic<UInt8>.self)
     }
 
     func put(_ record: NearRecord, at position: Int, marked: UInt8 = 0) {
         let words = self.record(position)
         for index in 0..<NearRecord.wordCount { words[index].store(record.words[index], ordering: .relaxed) }
-        marks[position].store(marked, ordering: .relaxed)
+        referenceBits[position].store(marked, ordering: .relaxed)
     }
 
     // MARK: Looking up
 
-    enum Look {
+    enum LookupResult {
         /// The key was found. `lifetime` is the record's word 2, which has its epoch and expiry.
         case found(position: Int, object: UInt64, lifetime: UInt64, clock: UInt64, mark: UnsafeMutablePointer<Atomic<UInt8>>)
         case missing
         /// A writer changed the table during the lookup.
-        case disturbed
+        case interrupted
     }
 
     /// Finds the record of a key.
-    /// - Parameter isUndisturbed: Returns whether everything read so far is consistent. Under the lock, it always returns `true`.
+    /// - Parameter isUnchanged: Returns whether everything read so far is consistent. Under the lock, it always returns `true`.
     @inline(__always)
-    func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUndisturbed: () -> Bool) -> Look {
+    func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUnchanged: () -> Bool) -> LookupResult {
         let tag = hash & 0xFFFF_FFFF, mask = mask, slots = slots
-        let name = NearRecord.Name(cache: cache, key: key)
+        let name = NearRecord.PackedKey(cache: cache, key: key)
         var at = Int(truncatingIfNeeded: tag) & mask
         for _ in 0..<Self.probesMax {
             let slot = slots[at].load(ordering: .relaxed)
@@ -92,15 +92,15 @@ struct NearTable {
                         words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed)
                     )
                     // Validate the read before dereferencing the key's address.
-                    guard isUndisturbed() else { return .disturbed }
+                    guard isUnchanged() else { return .interrupted }
                     if name.isEqual(tail) {
-                        return .found(position: position, object: object, lifetime: lifetime, clock: clock, mark: marks + position)
+                        return .found(position: position, object: object, lifetime: lifetime, clock: clock, mark: referenceBits + position)
                     }
                 }
             }
             at = (at &+ 1) & mask
         }
-        return isUndisturbed() ? .missing : .disturbed
+        return isUnchanged() ? .missing : .interrupted
     }
 
     /// Returns the position of any record that has this hash and is older than `stamp`. The caller must hold the shard's lock.

@@ -4,12 +4,12 @@ internal import PeerCacheEngine
 /// whichever thread delivers a response, so only the caller's task waits.
 final class QuorumCall: Sendable {
     enum Outcome: Sendable {
-        case hit(Found)
+        case hit(FoundValue)
         /// The key has no value. The stamp is the highest that any voter reported.
-        case miss(guard: Stamp)
+        case miss(latestKnownStamp: Stamp)
         case stored(Stamp)
         /// Too many voters could not keep the value, and a retry under this placement would not help.
-        case forgotten(Stamp)
+        case dropped(Stamp)
         /// Too few voters responded, or the placement changed. The stamp is that of the write, if one was minted.
         case noQuorum(Stamp?)
         case cancelled(Stamp?)
@@ -23,7 +23,7 @@ final class QuorumCall: Sendable {
     private struct State {
         var work: Work
         /// The values received so far, by voter index.
-        var values: [Int: Found] = [:]
+        var values: [Int: FoundValue] = [:]
         var waiter: CheckedContinuation<Outcome, Never>?
         var outcome: Outcome?
         /// The task that fetches a read's value.
@@ -40,7 +40,7 @@ final class QuorumCall: Sendable {
     private let deadline: Int64
     private let state: Lock<State>
     /// How long to wait for a voter before also asking all others, in nanoseconds. Large values are fetched separately.
-    private static let readPatience: Int64 = 500_000_000
+    private static let hedgeDelay: Int64 = 500_000_000
 
     /// - Parameter deadline: The deadline of the attempt, in monotonic nanoseconds.
     init(_ strict: StrictCache, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: Int64) {
@@ -121,7 +121,7 @@ final class QuorumCall: Sendable {
         }
     }
 
-    private func action(_ step: QuorumRead.Step, version: UInt64, _ values: [Int: Found]) -> Action {
+    private func action(_ step: QuorumRead.Step, version: UInt64, _ values: [Int: FoundValue]) -> Action {
         switch step {
         case .ask(let voters): return .ask(voters)
         case .askForValue(let voter): return .askForValue(voter)
@@ -134,7 +134,7 @@ final class QuorumCall: Sendable {
                 stamp, found.map { .value($0.bytes, ttl: cache.ttl(of: $0), isFill: false, tags: $0.tags) } ?? removal, to: voters)
         case .wait: return .wait
         case .hit(_, let voter): return .finish(values[voter].map { .hit($0) } ?? .noQuorum(nil))
-        case .miss(let stamp): return .finish(.miss(guard: stamp))
+        case .miss(let stamp): return .finish(.miss(latestKnownStamp: stamp))
         case .noQuorum: return .finish(.noQuorum(nil))
         }
     }
@@ -149,38 +149,40 @@ final class QuorumCall: Sendable {
         case .wait: return .wait
         case .done(let stamp): return .finish(.stored(stamp))
         case .noQuorum: return .finish(.noQuorum(write.stamp))
-        case .forgotten(let stamp): return .finish(.forgotten(stamp))
+        case .forgotten(let stamp): return .finish(.dropped(stamp))
         }
     }
 
     // MARK: Requests
 
     /// Requests a voter's state for the key. After a timeout, the request is repeated, because this voter may be needed for the quorum.
-    /// - Parameter patience: The timeout in nanoseconds. It doubles with each retry, because a busy voter responds ever more slowly.
-    private func ask(_ voter: Int, patience: Int64 = readPatience) {
+    /// - Parameter timeout: The timeout in nanoseconds. It doubles with each retry, because a busy voter responds ever more slowly.
+    private func ask(_ voter: Int, timeout: Int64 = hedgeDelay) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
-            return told(voter, strict.vote(key, placement: placement, withValue: value != .none))
+            return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: value != .none))
         }
-        let until = min(deadline, ClusterClock.monotonicNanoseconds &+ patience)
+        let until = min(deadline, ClusterClock.monotonicNanoseconds &+ timeout)
         call(voter, read(value), deadline: until) { [self] response in
-            guard case .unanswered(.timedOut) = response, until < deadline, isCurrent else { return told(voter, Known(response, cache)) }
-            hurry()
-            ask(voter, patience: 2 * patience)
+            guard case .unanswered(.timedOut) = response, until < deadline, isCurrent else {
+                return handleReadResponse(voter, VoterState(response, cache))
+            }
+            askRemainingVoters()
+            ask(voter, timeout: 2 * timeout)
         }
     }
 
     /// Sends requests to the remaining voters, because one voter is slow.
-    private func hurry() {
+    private func askRemainingVoters() {
         let step: [Int] = state.withLock { state in
             guard state.outcome == nil else { return [] }
             switch state.work {
             case .read(var read):
                 defer { state.work = .read(read) }
-                return read.hurry()
+                return read.queryRemainingVoters()
             case .write(var write, let content):
                 defer { state.work = .write(write, content) }
-                return write.hurry()
+                return write.queryRemainingVoters()
             }
         }
         for voter in step { ask(voter) }
@@ -189,27 +191,27 @@ final class QuorumCall: Sendable {
     /// Fetches the value from a voter. This runs in a task, because a large value may be queued, and is cancelled when the call finishes.
     private func fetch(from voter: Int) {
         let other = voters[voter]
-        if other == cluster.me { return told(voter, strict.vote(key, placement: placement, withValue: true)) }
+        if other == cluster.me { return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: true)) }
         let isFetching = state.withLock { state in
             guard state.outcome == nil else { return true }
             // The task cannot finish before its ID is stored, because its last step takes this lock.
             state.fetching = cluster.tasks.start { [self] in
-                let response = await cluster.call(other, read(.always), patience: cache.loadPatience, leavesSilent: true)
-                told(voter, Known(checked(response, of: other), cache))
+                let response = await cluster.call(other, read(.always), timeout: cache.remoteLoadTimeout, failsIfUnresponsive: true)
+                handleReadResponse(voter, VoterState(checked(response, of: other), cache))
             }
             return state.fetching != nil
         }
-        if !isFetching { told(voter, nil) }
+        if !isFetching { handleReadResponse(voter, nil) }
     }
 
     private func store(_ content: Content, _ stamp: Stamp, at voter: Int) {
         if voters[voter] == cluster.me {
-            return stored(voter, stamp, strict.vote(content, to: key, stamp: stamp, placement: placement))
+            return handleStoreResponse(voter, stamp, strict.vote(content, to: key, stamp: stamp, placement: placement))
         }
         cluster.counters.add(.copiesSent)
         let message = cache.message(.quorumStore(strict.scheme, placement: placement, stamp), key: key.bytes, content: content)
         if content.large != nil { return store(large: message, stamp, at: voter) }
-        call(voter, message, deadline: deadline) { [self] in stored(voter, stamp, $0.status) }
+        call(voter, message, deadline: deadline) { [self] in handleStoreResponse(voter, stamp, $0.status) }
     }
 
     /// Sends a large value to a voter. This runs in a task, because the value may have to wait for space on the connection.
@@ -218,11 +220,12 @@ final class QuorumCall: Sendable {
         let started = cluster.tasks.start { [self] in
             // A read repair gets a new timeout, because the value may have arrived after the read's deadline.
             let callTimeout =
-                isRead ? cluster.requestPatience : Patience(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
+                isRead ? cluster.defaultTimeout : RequestTimeout(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
             let isDecided: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
-            stored(voter, stamp, checked(await cluster.call(other, message, patience: callTimeout, isLeft: isDecided), of: other).status)
+            handleStoreResponse(
+                voter, stamp, checked(await cluster.call(other, message, timeout: callTimeout, isAbandoned: isDecided), of: other).status)
         }
-        if started == nil { stored(voter, stamp, nil) }
+        if started == nil { handleStoreResponse(voter, stamp, nil) }
     }
 
     private func read(_ value: Request.WantedValue) -> Message {
@@ -246,10 +249,10 @@ final class QuorumCall: Sendable {
         switch response {
         case .notOwner: cluster.synchronize(with: other)
         case .value(let found, _, _): stamp = found.stamp
-        case .vote(let vote): stamp = vote.guardStamp
+        case .vote(let vote): stamp = vote.latestKnownStamp
         default: break
         }
-        return cluster.clock.accepts(stamp) ? response : .refused(.clockSkew)
+        return cluster.clock.accepts(stamp) ? response : .rejected(.clockSkew)
     }
 
     // MARK: Responses
@@ -257,7 +260,7 @@ final class QuorumCall: Sendable {
     /// Whether this peer still has the placement under which the call began. Responses count only while it does.
     private var isCurrent: Bool { cluster.routing.digest == placement }
 
-    private func told(_ voter: Int, _ voterState: Known?) {
+    private func handleReadResponse(_ voter: Int, _ voterState: VoterState?) {
         guard isCurrent else { return finish(.noQuorum(stamp)) }
         state.withLock { state in
             switch state.work {
@@ -266,14 +269,18 @@ final class QuorumCall: Sendable {
                 if let found = voterState?.found { state.values[voter] = found }
                 state.work = .read(read)
             case .write(var write, let content):
-                if let voterState { write.answered(voter, guard: voterState.answer.guardStamp) } else { write.failed(voter) }
+                if let voterState {
+                    write.answered(voter, latestKnownStamp: voterState.answer.latestKnownStamp)
+                } else {
+                    write.failed(voter)
+                }
                 state.work = .write(write, content)
             }
         }
         advance()
     }
 
-    private func stored(_ voter: Int, _ stamp: Stamp, _ status: ResponseStatus?) {
+    private func handleStoreResponse(_ voter: Int, _ stamp: Stamp, _ status: ResponseStatus?) {
         guard isCurrent else { return finish(.noQuorum(self.stamp)) }
         state.withLock { state in
             switch state.work {
@@ -288,7 +295,7 @@ final class QuorumCall: Sendable {
                 // A value that the voter dropped is not an acknowledgement. A dropped removal is, because it still takes effect.
                 switch status {
                 case .ok, .superseded: write.acked(voter)
-                case .forgotten: if content.isRemoval { write.acked(voter) } else { write.forgot(voter) }
+                case .forgotten: if content.isRemoval { write.acked(voter) } else { write.recordUnstorable(voter) }
                 default: write.refused(voter)
                 }
                 state.work = .write(write, content)
@@ -299,17 +306,17 @@ final class QuorumCall: Sendable {
 }
 
 /// A voter's state for a key, including the value if it was requested and is stored.
-struct Known: Sendable {
-    var answer: QuorumRead.Answer
-    var found: Found?
+struct VoterState: Sendable {
+    var answer: QuorumRead.Response
+    var found: FoundValue?
 
-    init(_ answer: QuorumRead.Answer, found: Found?) { (self.answer, self.found) = (answer, found) }
+    init(_ answer: QuorumRead.Response, found: FoundValue?) { (self.answer, self.found) = (answer, found) }
 
     /// Returns `nil` if the response is not a vote.
     init?(_ response: Response, _ cache: UntypedCache) {
         switch response {
         case .value(let found, _, _):
-            self.init(.init(guardStamp: found.stamp, isHeld: true, hasValue: true, version: cache.version(of: found)), found: found)
+            self.init(.init(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found)), found: found)
         case .vote(let vote): self.init(vote, found: nil)
         default: return nil
         }

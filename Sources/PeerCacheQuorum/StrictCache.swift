@@ -11,28 +11,28 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Attempts
 
-    private static let pauseMin = Duration.milliseconds(5), pauseMax = Duration.milliseconds(100)
+    private static let minBackoff = Duration.milliseconds(5), maxBackoff = Duration.milliseconds(100)
 
     private func voters(of hash: UInt64, _ routing: Routing) -> [PeerID] {
-        let voterIDs = routing.holders(hash, copies: scheme.copies)
+        let voterIDs = routing.replicas(hash, copies: scheme.copies)
         return voterIDs.contains(cluster.me) ? [cluster.me] + voterIDs.filter { $0 != cluster.me } : voterIDs
     }
 
-    private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.requestPatience.nanoseconds }
+    private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.defaultTimeout.nanoseconds }
 
     /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first.
-    private func untilAgreed<R>(
+    private func withQuorumRetries<R>(
         on hash: UInt64, deadline: Int64, _ attempt: (Routing, [PeerID]) async throws -> R?
     ) async throws -> R? {
-        var backoff = Self.pauseMin
+        var backoff = Self.minBackoff
         while true {
             let routing = cluster.routing, voters = voters(of: hash, routing)
-            if cluster.isObserver { await cluster.reach(voters) }
+            if cluster.isObserver { await cluster.connectIfNeeded(voters) }
             if voters.count >= scheme.votersMin, let result = try await attempt(routing, voters) { return result }
             guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
             // Back off to give the peers time to agree on the voters.
             try await ClusterClock.sleep(for: backoff)
-            backoff = min(backoff * 2, Self.pauseMax)
+            backoff = min(backoff * 2, Self.maxBackoff)
         }
     }
 
@@ -45,52 +45,52 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Reads
 
-    func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
+    func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         guard let (outcome, _) = try await readByQuorum(key, answersMin: scheme.readFrom) else {
-            cache.trail.note(key.hash, .absent, .ownerLost)
-            if cache.loader != nil || offers { return try await cache.loadHere(key, offers: offers) }
+            cache.trail.record(key.hash, .absent, .ownerLost)
+            if cache.loader != nil || callerCanLoad { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) }
             throw noQuorum(to: "read")
         }
         guard case .miss(let known) = outcome else {
             guard case .hit(let found) = outcome else { return .found(nil) }
-            if cache.isDue(key.hash, found) { askToRefresh(key, found.stamp) }
+            if cache.isDue(key.hash, found) { requestRefresh(key, found.stamp) }
             return .found(found)
         }
         // Voters do not report the reason for a miss.
-        cache.trail.note(key.hash, .absent)
-        guard cache.loader != nil || offers else { return .found(nil) }
+        cache.trail.record(key.hash, .absent)
+        guard cache.loader != nil || callerCanLoad else { return .found(nil) }
         let routing = cluster.routing
-        guard let owner = routing.owner(key.hash) else { return try await loadHere(key, known: known, offers: offers) }
+        guard let owner = routing.owner(key.hash) else { return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad) }
         if owner == cluster.me {
-            if let result = try cache.result(of: await cache.joinLoad(key, known: known, offers: offers)) { return result }
-            return try await loadHere(key, known: known, offers: offers)
+            if let result = try cache.result(of: await cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad)) { return result }
+            return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad)
         }
-        let message = cache.message(.get(loadedBy: offers ? .caller : .owner, known: known), key: key.bytes)
-        let response = await cluster.call(owner, message, patience: cache.loadPatience, leavesSilent: true)
-        cache.trail.note(key.hash, ifMissed: response)
+        let message = cache.message(.get(loadedBy: callerCanLoad ? .caller : .owner, known: known), key: key.bytes)
+        let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, failsIfUnresponsive: true)
+        cache.trail.record(key.hash, ifMissed: response)
         switch response {
         case .value(let found, _, _): return .found(found)
         case .absent: return .found(nil)
-        case .load(let number, let old, let miss): return .lease(LoadLease(lender: .at(owner), number: number, old: old, miss: miss))
+        case .load(let number, let old, let miss): return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
         case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
-            cache.trail.note(key.hash, .absent, .ownerLost)
+            cache.trail.record(key.hash, .absent, .ownerLost)
             fallthrough
-        case .notOwner, .noLoader, .refused(.valueTooLarge), .refused(.shuttingDown):
-            return try await loadHere(key, known: known, offers: offers)
+        case .notOwner, .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
+            return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad)
         default: throw cache.error(of: response, from: owner)
         }
     }
 
     /// Runs the local loader because the owner cannot load the key. If the loader fails, this returns a voter's expired value, provided
     /// that it has the newest stamp that the quorum reported.
-    private func loadHere(_ key: HashedKey, known: Stamp, offers: Bool) async throws -> ReadOutcome {
-        do { return try await cache.loadHere(key, offers: offers) } catch {
-            guard cache.afterlife > 0 else { throw error }
+    private func loadLocally(_ key: HashedKey, known: Stamp, callerCanLoad: Bool) async throws -> ReadOutcome {
+        do { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) } catch {
+            guard cache.staleWindow > 0 else { throw error }
             for voter in voters(of: key.hash, cluster.routing) {
-                var found: Found?
+                var found: FoundValue?
                 if voter == cluster.me {
-                    found = cache.held(key, orExpired: true)
-                } else if case .held(let stored) = await cache.fetch(key, from: voter, patience: cluster.requestPatience, orExpired: true) {
+                    found = cache.storedValue(key, orExpired: true)
+                } else if case .held(let stored) = await cache.fetch(key, from: voter, timeout: cluster.defaultTimeout, orExpired: true) {
                     found = stored
                 }
                 guard let found, found.stamp == known else { continue }
@@ -102,29 +102,29 @@ struct StrictCache: Consistency, KeyHolder {
     }
 
     /// Always returns `nil`, because only a quorum could prove that an expired value is the newest.
-    func expired(_ key: HashedKey) async -> Found? { nil }
+    func expired(_ key: HashedKey) async -> FoundValue? { nil }
 
     /// Asks the key's owner to refresh a value that is due, so that all readers share one load.
-    private func askToRefresh(_ key: HashedKey, _ stamp: Stamp) {
+    private func requestRefresh(_ key: HashedKey, _ stamp: Stamp) {
         guard let owner = cluster.routing.owner(key.hash) else { return }
         if owner == cluster.me { return cache.refresh(key, above: stamp) }
         cluster.post(cache.message(.refresh(above: stamp), key: key.bytes), to: owner)
     }
 
     /// Returns the local entry only if it has the stamp `known`, which is the newest that the reader's quorum reported.
-    func recall(_ key: HashedKey, known: Stamp) -> Recalled? {
-        guard key.withView(cache.heldInfo)?.stamp == known, let fallback = cache.recall(key) else { return nil }
+    func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback? {
+        guard key.withView(cache.storedInfo)?.stamp == known, let fallback = cache.cachedFallback(key) else { return nil }
         if case .value(let found) = fallback, found.stamp != known { return nil }
         return fallback
     }
 
     /// Leaves all keys to be read individually, because quorum reads are not batched.
-    func readMany(_ keys: KeyList) async throws -> [ManyAnswer] { Array(repeating: .open, count: keys.count) }
+    func readMany(_ keys: KeyList) async throws -> [BatchResult] { Array(repeating: .unresolved, count: keys.count) }
 
     /// Always returns `false`, because a single voter may have missed a write.
-    func mayUseHeld(_ hash: UInt64) -> Bool { false }
+    func isLocalCopyUsable(_ hash: UInt64) -> Bool { false }
 
-    func readHeld(_ key: HashedKey) async throws -> Found? {
+    func readCached(_ key: HashedKey) async throws -> FoundValue? {
         guard let (outcome, _) = try await readByQuorum(key, answersMin: scheme.readFrom) else { throw noQuorum(to: "read") }
         return if case .hit(let found) = outcome { found } else { nil }
     }
@@ -136,7 +136,7 @@ struct StrictCache: Consistency, KeyHolder {
         _ key: HashedKey, answersMin: Int
     ) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
         let deadline = quorumDeadline
-        return try await untilAgreed(on: key.hash, deadline: deadline) { routing, voters in
+        return try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters in
             let read = QuorumRead(scheme, voters: voters.count, answersMin: answersMin)
             let outcome = await QuorumCall(
                 self, key, .read(read), voters: voters, placement: routing.digest, deadline: deadline
@@ -144,7 +144,7 @@ struct StrictCache: Consistency, KeyHolder {
             return switch outcome {
             case .hit, .miss: (outcome, routing.digest)
             case .cancelled: throw CancellationError()
-            case .noQuorum, .stored, .forgotten: nil
+            case .noQuorum, .stored, .dropped: nil
             }
         }
     }
@@ -153,7 +153,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     /// Announces the lease to a quorum, so that every later write gets a higher stamp, and then loads the key. The result is stored only if
     /// the placement has not changed in the meantime.
-    func findOrLoad(_ key: HashedKey, lease: Lease) async -> LoadResult {
+    func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
         var stamp = lease.stamp
         do {
             for _ in 0..<5 {
@@ -163,7 +163,7 @@ struct StrictCache: Consistency, KeyHolder {
                 case .hit(let found) where found.stamp > lease.replaced: return .value(LoadedValue(found))
                 case .miss(let highest) where highest >= stamp: stamp = cluster.mint(above: highest)
                 default:
-                    return await cache.askSource(key, lease: lease.stamp, storedAs: stamp) {
+                    return await cache.loadFromSource(key, lease: lease.stamp, storedAs: stamp) {
                         newest(key, outcome)
                     } fill: {
                         await fill($0, to: key, stamp, placement: placement)
@@ -171,15 +171,15 @@ struct StrictCache: Consistency, KeyHolder {
                 }
             }
             // There is no quorum, or the key is being written constantly. Load without storing, because the value could be stale at once.
-            return await cache.askSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .unsettled
+            return await cache.loadFromSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .notServing
         } catch { return .failed(error) }
     }
 
     /// Returns the value that a load replaces: the quorum's value, or an expired local value if the quorum reported nothing newer.
-    private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> Found? {
+    private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> FoundValue? {
         switch outcome {
         case .hit(let found): found
-        case .miss(let known): if case .value(let found) = recall(key, known: known) { found } else { nil }
+        case .miss(let known): if case .value(let found) = cachedFallback(key, known: known) { found } else { nil }
         default: nil
         }
     }
@@ -199,17 +199,17 @@ struct StrictCache: Consistency, KeyHolder {
     // MARK: Writes
 
     /// Writes to a quorum. All retries reuse the first stamp, because a new one could let this write overwrite a later one.
-    func write(_ content: Content, to key: HashedKey) async throws -> Written {
+    func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
         let deadline = quorumDeadline
         var minted: Stamp?
-        let stored = try await untilAgreed(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
+        let stored = try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
             let write = QuorumWrite(scheme, voters: voters.count, stamp: minted)
             let outcome = await QuorumCall(
                 self, key, .write(write, content), voters: voters, placement: routing.digest, deadline: deadline
             ).run()
             switch outcome {
             case .stored(let stamp): return stamp
-            case .forgotten:
+            case .dropped:
                 throw EngineError(
                     .indeterminate,
                     "Cache \"\(cache.name)\": fewer than \(scheme.ackedBy) voters stored the value (memory is full, the value expired, or "
@@ -222,7 +222,7 @@ struct StrictCache: Consistency, KeyHolder {
         }
         if let stored {
             cache.dropNear(key, below: stored)
-            return Written(stamp: stored, isCacheable: false)
+            return WriteReceipt(stamp: stored, isCacheable: false)
         }
         if minted == nil { throw noQuorum(to: "write") }
         throw EngineError(
@@ -231,22 +231,23 @@ struct StrictCache: Consistency, KeyHolder {
     }
 
     /// Always throws, because voters cannot detect a conflicting write between an update's quorum read and its quorum write.
-    func change<Result>(_ key: HashedKey, _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
-        throw cache.cannotChange
+    func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
+        throw cache.updateUnsupportedError
     }
 
     // MARK: Local votes
 
-    func isHeld(_ hash: UInt64) -> Bool { cache.store.isHeld(Slot(hash: hash)) }
+    func hasSlot(_ hash: UInt64) -> Bool { cache.store.isHeld(Slot(hash: hash)) }
 
     /// Handles this peer's own quorum read as a voter. Returns `nil` if this peer does not vote on the slot.
-    func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> Known? {
+    func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
         guard votes.contains(key.slot, placement: placement) else { return nil }
-        var known: Known
-        if withValue, let found = cache.held(key) {
-            known = Known(.init(guardStamp: found.stamp, isHeld: true, hasValue: true, version: cache.version(of: found)), found: found)
+        var known: VoterState
+        if withValue, let found = cache.storedValue(key) {
+            known = VoterState(
+                .init(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found)), found: found)
         } else {
-            known = Known(key.withView { self.known($0) }, found: nil)
+            known = VoterState(key.withView { self.localState($0) }, found: nil)
         }
         return votes.contains(key.slot, placement: placement) ? known : nil
     }
@@ -259,13 +260,14 @@ struct StrictCache: Consistency, KeyHolder {
     }
 
     /// Returns the key's state in the local store, without its value.
-    func known(_ key: KeyView) -> QuorumRead.Answer {
-        guard let info = cache.store.heldWithVersion(cache.id(key.hash), key.bytes.bytes) else {
-            return .init(guardStamp: cache.guardStamp(key), isHeld: false)
+    func localState(_ key: KeyView) -> QuorumRead.Response {
+        guard let info = cache.store.entryInfoWithVersion(cache.id(key.hash), key.bytes.bytes) else {
+            return .init(latestKnownStamp: cache.latestKnownStamp(key), hasEntry: false)
         }
         return .init(
-            guardStamp: info.stamp, isHeld: true,
-            isTombstone: info.isTombstone || cluster.isOver(info.fresh(cache.afterlife).expiry), version: info.sourceVersion)
+            latestKnownStamp: info.stamp, hasEntry: true,
+            isTombstone: info.isTombstone || cluster.hasExpired(info.withoutStaleWindow(cache.staleWindow).expiry),
+            version: info.sourceVersion)
     }
 
     /// Applies a stamped write to the local store, and invalidates the near-cache entry.

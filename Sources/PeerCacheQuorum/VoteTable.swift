@@ -37,7 +37,7 @@ package final class VoteTable: Votes {
             } else if cache.loader == nil, !offers {
                 reply.send(.noLoader(miss: cache.missReason(request.key)))
             } else if !cache.cluster.clock.accepts(known) {
-                reply.refuse(.clockSkew)
+                reply.reject(.clockSkew)
             } else {
                 return true
             }
@@ -48,14 +48,14 @@ package final class VoteTable: Votes {
             guard mayLoad(offers: loader == .caller, known: known) else { return }
             cache.counters.add(.served)
             let key = request.key, miss = cache.missReason(key)
-            request.callers.joinLoad(key, of: cache, known: known, for: reply, offers: loader == .caller) {
+            request.callers.joinLoad(key, of: cache, known: known, for: reply, callerCanLoad: loader == .caller) {
                 cache.answer(reply, with: $0, miss: miss)
             }
         case .refresh(let stamp): if mayLoad(offers: false, known: stamp) { cache.refresh(request.key, above: stamp) }
         case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):
-            if !request.answerHeld(orExpired: allowsExpired) { request.answerAbsent() }
-        case .getMany: reply.refuse(.unsupported)
-        default: reply.refuse(.incompatible)
+            if !request.respondWithStoredValue(orExpired: allowsExpired) { request.respondWithMiss() }
+        case .getMany: reply.reject(.unsupported)
+        default: reply.reject(.incompatible)
         }
     }
 }

@@ -22,8 +22,8 @@ package final class VoterDriver: Plugin {
     /// A summary of the machines, for callers that must not wait for them.
     private struct Summary {
         var votes: [VoteTable] = []
-        var silentCount = 0
-        var owedCount = 0
+        var nonVotingSlotCount = 0
+        var pendingHandoffCount = 0
         var isBusy = false
     }
 
@@ -47,15 +47,15 @@ package final class VoterDriver: Plugin {
     package let cluster: Cluster
     package let caches: CacheRegistry
     package let replicator: Replicator
-    private let wantsPlacement: @Sendable () -> Void
+    private let requestPlacement: @Sendable () -> Void
 
-    /// - Parameter wantsPlacement: Requests that the current placement be passed to the machines again. It is called in its own task.
+    /// - Parameter requestPlacement: Requests that the current placement be passed to the machines again. It is called in its own task.
     package init(
         cluster: Cluster, caches: CacheRegistry, replicator: Replicator, configuration: VoterConfiguration,
-        wantsPlacement: @escaping @Sendable () -> Void
+        requestPlacement: @escaping @Sendable () -> Void
     ) {
         (self.cluster, self.caches, self.replicator) = (cluster, caches, replicator)
-        (self.configuration, self.wantsPlacement) = (configuration, wantsPlacement)
+        (self.configuration, self.requestPlacement) = (configuration, requestPlacement)
         state = Lock(State(me: cluster.me))
     }
 
@@ -80,18 +80,19 @@ package final class VoterDriver: Plugin {
     // MARK: Progress
 
     /// The number of slots on which this peer should vote but does not yet.
-    package var silentCount: Int { summary.withLock { $0.silentCount } }
+    package var nonVotingSlotCount: Int { summary.withLock { $0.nonVotingSlotCount } }
 
     /// The number of slots that this peer keeps only until all of their new voters vote.
-    package var owedCount: Int { summary.withLock { $0.owedCount } }
+    package var pendingHandoffCount: Int { summary.withLock { $0.pendingHandoffCount } }
 
     /// Whether the machines need a tick every few milliseconds.
     var isBusy: Bool { summary.withLock { $0.isBusy } }
 
     private func summarize(_ state: State) {
         let new = Summary(
-            votes: state.voters.map(\.votes), silentCount: state.voters.reduce(0) { $0 + $1.machine.silentCount },
-            owedCount: state.voters.reduce(0) { $0 + $1.machine.owedCount }, isBusy: state.voters.contains { $0.machine.isBusy })
+            votes: state.voters.map(\.votes), nonVotingSlotCount: state.voters.reduce(0) { $0 + $1.machine.nonVotingCount },
+            pendingHandoffCount: state.voters.reduce(0) { $0 + $1.machine.pendingHandoffCount },
+            isBusy: state.voters.contains { $0.machine.isBusy })
         summary.withLock { $0 = new }
     }
 
@@ -99,12 +100,12 @@ package final class VoterDriver: Plugin {
 
     package func handle(_ event: PluginEvent) {
         switch event {
-        case .willPlace(let routing):
+        case .willChangePlacement(let routing):
             // When this returns, the peer no longer votes under the previous placement.
-            let input = VoterMachine.Input.placement(routing.placement, present: routing.present)
+            let input = VoterMachine.Input.placement(routing.placement, present: routing.reachableMembers)
             let effects = state.withLock { state in state.voters.indices.map { (state.voters[$0].votes.scheme, step(input, $0, &state)) } }
             placementEffects.withLock { $0 = effects }
-        case .didPlace: for (scheme, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) { send(effects, scheme) }
+        case .didChangePlacement: for (scheme, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) { send(effects, scheme) }
         case .newIdentity(let me): startOver(as: me)
         default: break
         }
@@ -126,7 +127,7 @@ package final class VoterDriver: Plugin {
             self.isTickScheduled.store(false, ordering: .relaxed)
             if cluster.tasks.isStopped { return }
             for scheme in schemes { self.handle(.tick, scheme) }
-            self.cluster.changes.notify()  // A leaving peer waits for `owedCount`.
+            self.cluster.changes.notify()  // A leaving peer waits for `pendingHandoffCount`.
         }
     }
 
@@ -138,7 +139,7 @@ package final class VoterDriver: Plugin {
     ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
     package func answer(
         _ seal: Seal, _ scheme: QuorumScheme, until deadline: Int64,
-        completion: @escaping @Sendable (SealAnswer?) -> Void
+        completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
         guard queuedSeals.add(1, ordering: .relaxed).newValue <= Self.maxQueuedSeals else {
             queuedSeals.subtract(1, ordering: .relaxed)
@@ -150,15 +151,15 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func answer(_ seal: Seal, _ scheme: QuorumScheme) -> SealAnswer? {
-        let (answer, isNew): (SealAnswer?, Bool) = state.withLock { state in
+    private func answer(_ seal: Seal, _ scheme: QuorumScheme) -> SealResponse? {
+        let (answer, isNew): (SealResponse?, Bool) = state.withLock { state in
             guard let position = state.voters.firstIndex(where: { $0.votes.scheme == scheme }) else {
                 return (nil, add(scheme, to: &state) != nil)
             }
             return (state.voters[position].machine.answer(seal), false)
         }
         // A peer votes even without caches of this scheme, because it holds their watermarks. It answers the seal's next retry.
-        if isNew { cluster.tasks.start { self.wantsPlacement() } }
+        if isNew { cluster.tasks.start { self.requestPlacement() } }
         return answer
     }
 
@@ -166,7 +167,7 @@ package final class VoterDriver: Plugin {
         state.withLock { state in
             state.me = me
             for position in state.voters.indices {
-                state.voters[position].machine.startOver(as: me)
+                state.voters[position].machine.reset(as: me)
                 publish(SlotSet(), &state.voters[position])
             }
             summarize(state)
@@ -189,33 +190,33 @@ package final class VoterDriver: Plugin {
         if case .placement = input { publish(SlotSet(), &state.voters[position]) }
         if !effects.isEmpty {
             // Both kinds of cache share the store's slots, so changes to those are serialized by the replicator's lock.
-            replicator.state.withLock { carryOut(effects, &state.voters[position], &$0) }
+            replicator.state.withLock { apply(effects, &state.voters[position], &$0) }
         }
         summarize(state)
         return effects
     }
 
-    private func carryOut(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
+    private func apply(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
         let scheme = voter.votes.scheme
-        replicas.voterSlots[scheme] = voter.machine.held
+        replicas.voterSlots[scheme] = voter.machine.storedSlots
         for effect in effects {
             switch effect {
-            case .adopt(let slot): replicator.store.enter(slot, caches.all.filter { $0.scheme == scheme }.map(\.index))
-            case .forget(let slot): replicator.forget(slot, replicas) { $0.scheme == scheme }
+            case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.scheme == scheme }.map(\.index))
+            case .discard(let slot): replicator.forget(slot, replicas) { $0.scheme == scheme }
             case .reset(let slot):
                 // All earlier writes are below the new watermark, so reads of them are misses.
                 let stamp = cluster.mint(above: .zero)
                 let droppedCaches = Set(caches.all.filter { $0.scheme == scheme }.map(\.index))  // Used only for lookups.
                 for bucket in BucketIndex.all(of: slot) {
                     let watermark = { (cache: CacheIndex) in droppedCaches.contains(cache) ? stamp : .zero }
-                    replicator.store.dropOutdated(bucket, now: cluster.clock.tick(), below: watermark)
-                    replicator.store.raiseFloor(of: bucket, to: stamp, gathered: watermark)
+                    replicator.store.dropStaleEntries(bucket, now: cluster.clock.tick(), below: watermark)
+                    replicator.store.raiseWatermark(of: bucket, to: stamp, cacheWatermark: watermark)
                 }
             case .votes(let slots):
                 let caches = caches.byIndex
                 var new = slots
                 new.subtract(voter.published)
-                for slot in new.slots { replicator.store.settle(slot) { caches[$0]?.scheme == scheme } }
+                for slot in new.slots { replicator.store.endTransfer(slot) { caches[$0]?.scheme == scheme } }
                 publish(slots, &voter)
             case .call, .synchronize: break
             }
@@ -238,26 +239,26 @@ package final class VoterDriver: Plugin {
                 // Too many tasks are running, so the machine has to ask again later.
                 if task == nil { handle(.answered(id, .none), scheme) }
             case .synchronize(let other): cluster.synchronize(with: other)
-            case .adopt, .forget, .votes, .reset: break
+            case .adopt, .discard, .votes, .reset: break
             }
         }
     }
 
-    private func ask(_ request: VoterMachine.Question, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Answer {
+    private func ask(_ request: VoterMachine.Request, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Response {
         switch request {
         case .seal(let seal):
-            let message = Message(.seal(placement: seal.placement), body: PageWriter.seal(seal, scheme))
-            let response = await cluster.call(other, message, patience: Replicator.transferPatience)
-            if case .notOwner = response { return .disagrees }
+            let message = Message(.seal(placement: seal.placement), body: PayloadEncoder.seal(seal, scheme))
+            let response = await cluster.call(other, message, timeout: Replicator.transferTimeout)
+            if case .notOwner = response { return .placementMismatch }
             guard case .body(let body) = response else { return .none }
             let answer = body.withUnsafeReadableBytes { bytes in
-                try? PageReader.sealAnswer(bytes, floor: replicator.clear, tags: replicator.slotExchange.takeLegacyTagRemovals)
+                try? PayloadDecoder.sealAnswer(bytes, clearWatermark: replicator.clear, tags: replicator.slotExchange.takeLegacyTagRemovals)
             }
             return answer.map { .sealed($0) } ?? .none
         case .pull(let pull):
-            let message = Message(.pull(allowsExpired: true), body: PageWriter.pull(pull))
-            guard case .body(let body) = await cluster.call(other, message, patience: Replicator.questionPatience),
-                let page = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, asked: pull, scheme: scheme) })
+            let message = Message(.pull(allowsExpired: true), body: PayloadEncoder.pull(pull))
+            guard case .body(let body) = await cluster.call(other, message, timeout: Replicator.requestTimeout),
+                let page = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, scheme: scheme) })
             else { return .none }
             let (result, _) = await replicator.finish(page, from: other)
             return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)

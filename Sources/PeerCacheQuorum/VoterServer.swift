@@ -16,7 +16,7 @@ package struct VoterServer: Plugin {
         let placement: UInt64
 
         /// Check this both before and after casting a vote.
-        var takesPart: Bool { votes.contains(Slot(hash: hash), placement: placement) }
+        var isVoting: Bool { votes.contains(Slot(hash: hash), placement: placement) }
     }
 
     private let voters: VoterDriver
@@ -28,7 +28,7 @@ package struct VoterServer: Plugin {
         (self.voters, self.callers, self.hashKey) = (voters, callers, hashKey)
     }
 
-    package func answer(_ message: IncomingMessage) -> Bool {
+    package func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
         case .quorumRead(let scheme, let placement, let value):
             if let ballot = ballot(message, scheme, placement) { read(message, value, ballot) }
@@ -43,8 +43,8 @@ package struct VoterServer: Plugin {
     /// Returns nil after refusing a request on which this peer cannot vote.
     private func ballot(_ message: IncomingMessage, _ scheme: QuorumScheme?, _ placement: UInt64) -> Ballot? {
         let reply = message.reply, cache = voters.caches[message.cache]
-        guard let scheme, cache.map({ $0.takes(types: message.fingerprint) && $0.scheme == scheme }) ?? true else {
-            reply.refuse(scheme == nil ? .malformed : .incompatible)
+        guard let scheme, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.scheme == scheme }) ?? true else {
+            reply.reject(scheme == nil ? .malformed : .incompatible)
             return nil
         }
         guard let votes = cache?.votes as? VoteTable ?? voters.knownVotes(of: scheme) else {
@@ -59,47 +59,50 @@ package struct VoterServer: Plugin {
     /// Returns the response for a peer that cannot vote, either because it has a different placement or because it is not ready.
     private func abstention(under placement: UInt64) -> Response {
         let digest = cluster.routing.digest
-        return digest == placement ? .refused(.abstained) : .notOwner(placement: digest)
+        return digest == placement ? .rejected(.abstained) : .notOwner(placement: digest)
     }
 
     private func read(_ message: IncomingMessage, _ value: Request.WantedValue, _ ballot: Ballot) {
-        guard ballot.takesPart else { return ballot.reply.send(abstention(under: ballot.placement)) }
+        guard ballot.isVoting else { return ballot.reply.send(abstention(under: ballot.placement)) }
         guard let cache = ballot.cache else {
             // Vote as if every entry had been evicted.
-            return cast(.vote(.init(guardStamp: voters.replicator.store.floor(of: BucketIndex(hash: ballot.hash)), isHeld: false)), ballot)
+            return cast(
+                .vote(.init(latestKnownStamp: voters.replicator.store.watermark(of: BucketIndex(hash: ballot.hash)), hasEntry: false)),
+                ballot)
         }
         let request = CacheRequest(message, cache: cache, callers: callers)
-        if value != .none, request.answerHeld(isSmall: value == .ifSmall, else: .abstained, if: { ballot.takesPart }) { return }
-        cast(.vote(StrictCache(cache: cache, votes: ballot.votes).known(request.view)), ballot)
+        if value != .none, request.respondWithStoredValue(isSmall: value == .ifSmall, else: .abstained, if: { ballot.isVoting }) { return }
+        cast(.vote(StrictCache(cache: cache, votes: ballot.votes).localState(request.view)), ballot)
     }
 
     private func store(_ message: IncomingMessage, _ stamp: Stamp, _ ballot: Ballot) {
         guard cluster.clock.accepts(stamp) else {
             cluster.counters.add(.clockSkew)
-            return ballot.reply.refuse(.clockSkew)
+            return ballot.reply.reject(.clockSkew)
         }
         // A newer entry is stored even if that does not count as a vote.
-        let wasVoting = ballot.takesPart
-        var result = WriteResult.forgotten
+        let wasVoting = ballot.isVoting
+        var result = WriteResult.discarded
         if let cache = ballot.cache {
             result = StrictCache(cache: cache, votes: ballot.votes).store(
                 message.content, to: KeyView(bytes: message.key, hash: ballot.hash), stamp: stamp)
         } else {
-            voters.replicator.store.raiseFloor(of: BucketIndex(hash: ballot.hash), to: stamp) { _ in .zero }
+            voters.replicator.store.raiseWatermark(of: BucketIndex(hash: ballot.hash), to: stamp) { _ in .zero }
         }
         cast(wasVoting ? .applied(ResponseStatus(result), stamp) : abstention(under: ballot.placement), ballot)
     }
 
     private func cast(_ vote: Response, _ ballot: Ballot) {
-        ballot.reply.send(ballot.takesPart ? vote : abstention(under: ballot.placement))
+        ballot.reply.send(ballot.isVoting ? vote : abstention(under: ballot.placement))
     }
 
     private func seal(_ message: IncomingMessage, under placement: UInt64) {
         let reply = message.reply, replicator = voters.replicator
-        guard let (seal, scheme) = try? PageReader.seal(message.body, placement: placement) else { return reply.refuse(.malformed) }
+        guard let (seal, scheme) = try? PayloadDecoder.seal(message.body, placement: placement) else { return reply.reject(.malformed) }
         voters.answer(seal, scheme, until: message.deadline) { [cluster] answer in
             guard let answer else { return reply.send(cluster.notOwner) }
-            let bytes = PageWriter.sealAnswer(answer, floors: replicator.slotExchange.clearedCaches, tags: replicator.store.tagRemovals)
+            let bytes = PayloadEncoder.sealAnswer(
+                answer, clearWatermarks: replicator.slotExchange.clearedCaches, tags: replicator.store.legacyTagRemovals)
             reply.send(.body(ByteBuffer(bytes: bytes)))
         }
     }

@@ -8,7 +8,7 @@ extension Cluster {
 
     package func tombstoneExpiry() -> Tick { Tick(milliseconds: milliseconds + ByteStore.tombstoneMilliseconds) }
 
-    package func isOver(_ expiry: Tick?) -> Bool { expiry.map { clock.tick().isAtOrAfter($0) } ?? false }
+    package func hasExpired(_ expiry: Tick?) -> Bool { expiry.map { clock.tick().isAtOrAfter($0) } ?? false }
 
     package func mint(above stamp: Stamp) -> Stamp { Stamp(clock: clock.mint(above: stamp.clock), origin: me.originTag) }
 

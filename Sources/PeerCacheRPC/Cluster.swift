@@ -6,12 +6,12 @@ package final class Cluster: Sendable {
     package let isObserver: Bool
     package let requestTimeout: Duration
     /// The maximum size of a value in bytes, and a description of the setting behind that limit, for use in error messages.
-    package let valueBytesMax: Int, valueLimit: String
+    package let valueBytesMax: Int, valueLimitDescription: String
     package let clock: ClusterClock
     package let logger: Logger
     /// Notified when the lifecycle phase, member list, placement, connections or the state of a slot change.
     package let changes = ChangeSignal()
-    package let life: PeerLife
+    package let life: PeerLifecycle
     package let directory: ConnectionDirectory
     package let table: RoutingTable
     /// Runs the background work that involves other peers.
@@ -19,15 +19,18 @@ package final class Cluster: Sendable {
     package let counters = StripedCounters<PeerCounter>()
     package let callDurations = StripedHistograms<CallKind>(.calls)
     /// The timeout for requests that do not run a loader.
-    package let requestPatience: Patience
+    package let defaultTimeout: RequestTimeout
 
     package init(
-        name: String, me: PeerID, isObserver: Bool, requestTimeout: Duration, valueBytesMax: Int, valueLimit: String, clock: ClusterClock,
+        name: String, me: PeerID, isObserver: Bool, requestTimeout: Duration, valueBytesMax: Int, valueLimitDescription: String,
+        clock: ClusterClock,
         logger: Logger
     ) {
         (self.name, self.isObserver, self.requestTimeout, self.clock, self.logger) = (name, isObserver, requestTimeout, clock, logger)
-        (self.valueBytesMax, self.valueLimit, requestPatience) = (valueBytesMax, valueLimit, Patience(requestTimeout))
-        life = PeerLife(changes: changes, patience: requestTimeout, logger: logger)
+        (self.valueBytesMax, self.valueLimitDescription, defaultTimeout) = (
+            valueBytesMax, valueLimitDescription, RequestTimeout(requestTimeout)
+        )
+        life = PeerLifecycle(changes: changes, startTimeout: requestTimeout, logger: logger)
         directory = ConnectionDirectory(changes: changes)
         table = RoutingTable(Routing(placement: .empty, me: me, view: nil), changes: changes)
     }
@@ -55,26 +58,30 @@ package final class Cluster: Sendable {
     /// Sends a request and waits for its response.
     /// - Parameters:
     ///   - leavesSilent: Whether to fail immediately if the peer is known to be unresponsive. Use it when another peer can answer.
-    ///   - isLeft: Returns `true` if a large value that is still queued for sending is no longer needed.
+    ///   - isAbandoned: Returns `true` if a large value that is still queued for sending is no longer needed.
     package func call(
-        _ other: PeerID, _ message: Message, patience: Patience, leavesSilent: Bool = false, isLeft: (@Sendable () -> Bool)? = nil
+        _ other: PeerID, _ message: Message, timeout patience: RequestTimeout, failsIfUnresponsive: Bool = false,
+        isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Response {
         counters.add(.peerRequests)
-        if isObserver, !isConnected(to: other) { await reach([other]) }
+        if isObserver, !isConnected(to: other) { await connectIfNeeded([other]) }
         guard let connection = directory.connection(to: other) else {
             counters.add(.peerErrors)
             return .unanswered(.unreachable)
         }
         let now = ClusterClock.monotonicNanoseconds, timeout = patience.timeout(at: now)
         // The remaining keys of an overdue call would otherwise each wait for an unresponsive peer.
-        let leavesSilent = leavesSilent || now >= patience.deadline
+        let failsIfUnresponsive = failsIfUnresponsive || now >= patience.deadline
         let mustSend = if case .replicate = message.request { true } else { false }
         var measured = MeasuredCall(connection, began: now, cluster: name)
         let answer = await connection.call(
-            nowNanoseconds: now, deadlineNanoseconds: now &+ timeout, large: message.content?.large, mustSend: mustSend, isLeft: isLeft,
-            leavesSilent: leavesSilent, silenceLimit: patience.silenceLimit(at: now)
+            nowNanoseconds: now, deadlineNanoseconds: now &+ timeout, large: message.content?.large, mustSend: mustSend,
+            isAbandoned: isAbandoned,
+            failsFastIfUnresponsive: failsIfUnresponsive, silenceLimit: patience.silenceLimit(at: now)
         ) { id, frames in
-            measured.encode(into: &frames) { message.encode(id: id, timeoutMilliseconds: Patience.milliseconds(of: timeout), into: &$0) }
+            measured.encode(into: &frames) {
+                message.encode(id: id, timeoutMilliseconds: RequestTimeout.milliseconds(of: timeout), into: &$0)
+            }
         }
         measured.end(answer, callDurations)
         if case .failure(let error) = answer, error != .cancelled { counters.add(.peerErrors) }
@@ -86,19 +93,19 @@ package final class Cluster: Sendable {
     package func post(_ message: Message, to other: PeerID) -> Bool { directory.connection(to: other)?.post(message) ?? false }
 
     /// Sends a request to all other members in the placement, and returns whether all of them acknowledged it.
-    package func askMembers(_ message: Message) async -> Bool {
+    package func broadcast(_ message: Message) async -> Bool {
         let members = routing.view?.members.filter { $0.status.isPlaced && $0.record.id != me } ?? []
         return await withTaskGroup(of: Bool.self) { group in
             for member in members {
-                group.addTask { await self.isAcknowledged(message, by: member.record.id, within: self.requestPatience) }
+                group.addTask { await self.isAcknowledged(message, by: member.record.id, within: self.defaultTimeout) }
             }
             return await group.allSatisfy { $0 }
         }
     }
 
     /// Sends a request and returns whether it was acknowledged. If the peer rejects it as misrouted, the member lists are synchronized.
-    package func isAcknowledged(_ message: Message, by other: PeerID, within timeout: Patience) async -> Bool {
-        let status = await call(other, message, patience: timeout).status
+    package func isAcknowledged(_ message: Message, by other: PeerID, within timeout: RequestTimeout) async -> Bool {
+        let status = await call(other, message, timeout: timeout).status
         if status == .notOwner { synchronize(with: other) }
         return status == .ok
     }
@@ -106,28 +113,28 @@ package final class Cluster: Sendable {
     // MARK: Connections
 
     /// Connects to any of the peers that are not connected yet. Observers need this because they open most connections on demand.
-    package func reach(_ peers: [PeerID]) async {
+    package func connectIfNeeded(_ peers: [PeerID]) async {
         let missing = peers.filter { !isConnected(to: $0) }
         for peer in missing { life.transport?.connect(to: peer) }
-        for peer in missing { await waitForPath(to: peer, orChangeOf: routing.digest, within: .milliseconds(500)) }
+        for peer in missing { await waitForConnection(to: peer, orChangeOf: routing.digest, within: .milliseconds(500)) }
     }
 
     /// How long a replica keeps serving reads after it loses its connection to the owner. Most clusters declare a failed owner dead sooner.
     /// After this time, the owner is probably alive and accepting writes that this peer does not receive.
-    private static let answersForLost = Duration.seconds(5)
+    private static let disconnectedReadWindow = Duration.seconds(5)
 
     /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.
-    package func isReached(_ other: PeerID) -> Bool {
+    package func isRecentlyConnected(_ other: PeerID) -> Bool {
         guard !isObserver, let since = directory.lostSince(other) else { return true }
-        return ClusterClock.monotonicNanoseconds - since < Self.answersForLost.nanosecondsSaturating
+        return ClusterClock.monotonicNanoseconds - since < Self.disconnectedReadWindow.nanosecondsSaturating
     }
 
     /// Returns whether requests can be sent to the peer. A killed peer's connection stays in the directory briefly, but rejects calls.
-    func isConnected(to other: PeerID) -> Bool { directory.connection(to: other)?.takesCalls ?? false }
+    func isConnected(to other: PeerID) -> Bool { directory.connection(to: other)?.acceptsRequests ?? false }
 
     /// Waits until the placement changes or a connection to the peer is available. Returns `false` on timeout.
     @discardableResult
-    package func waitForPath(to other: PeerID?, orChangeOf digest: UInt64, within timeout: Duration) async -> Bool {
+    package func waitForConnection(to other: PeerID?, orChangeOf digest: UInt64, within timeout: Duration) async -> Bool {
         let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
         if isObserver, let other, !isConnected(to: other) { life.transport?.connect(to: other) }
         return await changes.wait(until: deadline) {

@@ -9,7 +9,7 @@ package struct Deadline: Sendable {
     package let requestTimeout: Int64
 
     /// The timeout of a request that is sent now.
-    package var remaining: Duration { .nanoseconds(Patience(self).timeout(at: ClusterClock.monotonicNanoseconds)) }
+    package var remaining: Duration { .nanoseconds(RequestTimeout(self).timeout(at: ClusterClock.monotonicNanoseconds)) }
 
     /// The latest deadline that an operation of the current task may have, in monotonic nanoseconds.
     package static var limit: Int64 { enclosing }
@@ -28,7 +28,7 @@ package struct Deadline: Sendable {
 }
 
 /// The timeout of a single request. If the call has a deadline, the remaining time is computed when the request is sent.
-package struct Patience: Sendable {
+package struct RequestTimeout: Sendable {
     /// The minimum timeout for a call's last request. A write that timed out immediately would be needlessly indeterminate.
     private static let minimumNanoseconds: Int64 = 250_000_000
 
@@ -61,13 +61,13 @@ package struct Patience: Sendable {
 
 extension Cluster {
     /// The time that a call without a loader may take, in nanoseconds.
-    package var callTimeout: Int64 { max(requestPatience.nanoseconds, CallerOperation.minimumTimeout) }
+    package var callTimeout: Int64 { max(defaultTimeout.nanoseconds, CallerOperation.minimumTimeout) }
 
     /// Returns the deadline of an operation that begins now.
     package func makeDeadline() -> Deadline { makeDeadline(at: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit)) }
 
     package func makeDeadline(at nanoseconds: Int64) -> Deadline {
-        Deadline(nanoseconds: nanoseconds, requestTimeout: requestPatience.nanoseconds)
+        Deadline(nanoseconds: nanoseconds, requestTimeout: defaultTimeout.nanoseconds)
     }
 
     /// Returns the deadline of a multi-key call that began at `start`, in monotonic nanoseconds.

@@ -33,5 +33,5 @@ package enum ErrorKind: Int, CaseIterable, Sendable {
     case duplicateIdentity, shuttingDown, ambiguousKeys
 
     /// The errors that cache operations can throw. The remaining ones are thrown only by `run()`.
-    package static let ofOperations = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }
+    package static let operationErrors = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }
 }

@@ -17,7 +17,7 @@ package final class Routing: Sendable {
     package var digest: UInt64 { placement.digest }
 
     /// The other members that can receive requests, sorted by ID. This is O(members).
-    package var present: [PeerID] { (view?.members ?? []).filter { $0.status.isPresent && $0.record.id != me }.map(\.record.id) }
+    package var reachableMembers: [PeerID] { (view?.members ?? []).filter { $0.status.isPresent && $0.record.id != me }.map(\.record.id) }
 
     /// Returns the owner of the key with this hash, in O(1).
     package func owner(_ hash: UInt64) -> PeerID? { placement.owner(of: Slot(hash: hash)) }
@@ -26,10 +26,10 @@ package final class Routing: Sendable {
     package func isOwned(_ hash: UInt64) -> Bool { myIndex != nil && placement.ownerIndex(hash: hash) == myIndex }
 
     /// Returns whether this peer is a replica of the slot for caches with the given number of copies, in O(copies).
-    package func isHolder(_ slot: Slot, copies: Int) -> Bool { myIndex.map { placement.isHolder($0, of: slot, copies: copies) } ?? false }
+    package func isReplica(_ slot: Slot, copies: Int) -> Bool { myIndex.map { placement.isReplica($0, of: slot, copies: copies) } ?? false }
 
     /// Returns the key's replicas, starting with the owner. A small cluster may have fewer than `copies`.
-    package func holders(_ hash: UInt64, copies: Int) -> [PeerID] { placement.peers(of: Slot(hash: hash), copies: copies) }
+    package func replicas(_ hash: UInt64, copies: Int) -> [PeerID] { placement.peers(of: Slot(hash: hash), copies: copies) }
 }
 
 /// Holds the current `Routing`. Membership changes replace it off the hot path, and requests read it under a briefly held lock.

@@ -160,7 +160,7 @@ public final class RedisPort: Service, Sendable {
 
     private func admit(_ channel: any Channel) -> any ChannelHandler & SendableMetatype {
         let count = server.connections.wrappingAdd(1, ordering: .relaxed).newValue
-        let id = server.connectionsEver.wrappingAdd(1, ordering: .relaxed).newValue
+        let id = server.totalConnections.wrappingAdd(1, ordering: .relaxed).newValue
         state.withLock { $0.connections[ObjectIdentifier(channel)] = channel }
         channel.closeFuture.whenComplete { [self] _ in
             server.connections.wrappingSubtract(1, ordering: .relaxed)
@@ -184,7 +184,7 @@ public final class RedisPort: Service, Sendable {
         try? await listener?.close()
         // Clients blocked in `BLPOP` notice that their session is gone and receive an error.
         server.clients.withLock { $0 = [:] }
-        for connection in connections { connection.pipeline.fireUserInboundEventTriggered(ServerStops()) }
+        for connection in connections { connection.pipeline.fireUserInboundEventTriggered(ServerShutdownEvent()) }
         let deadline = ClusterClock.monotonicNanoseconds + 2_000_000_000
         while !connections.isEmpty, ClusterClock.monotonicNanoseconds < deadline, !Task.isCancelled {
             try? await Task.sleep(for: .milliseconds(5))

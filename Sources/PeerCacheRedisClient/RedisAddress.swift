@@ -8,32 +8,33 @@ package struct RedisAddress: Sendable, Hashable {
 
     /// - Throws: ``InvalidRedisURL`` if the URL is malformed or unsupported.
     package init(_ url: String) throws(InvalidRedisURL) {
-        guard let colon = url.firstRange(of: "://") else { throw Self.problem("has no scheme") }
+        guard let colon = url.firstRange(of: "://") else { throw Self.invalidURL("has no scheme") }
         let scheme = url[..<colon.lowerBound].lowercased()
         switch scheme {
         case "redis", "valkey": break
         case "rediss", "valkeys":
-            throw Self.problem("requires TLS, which the tier does not support: use redis:// on a private network or through a local tunnel")
-        case _ where scheme.contains("sentinel"): throw Self.problem("names Sentinels: \(Self.oneServer)")
-        case _ where scheme.contains("cluster"): throw Self.problem("names a cluster: \(Self.oneServer)")
-        case "unix", "redis+unix", "redis+socket": throw Self.problem("names a Unix domain socket: use a TCP port")
+            throw Self.invalidURL(
+                "requires TLS, which the tier does not support: use redis:// on a private network or through a local tunnel")
+        case _ where scheme.contains("sentinel"): throw Self.invalidURL("names Sentinels: \(Self.oneServer)")
+        case _ where scheme.contains("cluster"): throw Self.invalidURL("names a cluster: \(Self.oneServer)")
+        case "unix", "redis+unix", "redis+socket": throw Self.invalidURL("names a Unix domain socket: use a TCP port")
         // No part of a malformed URL is quoted, because any part may be the password.
-        default: throw Self.problem("has an unknown scheme")
+        default: throw Self.invalidURL("has an unknown scheme")
         }
         var rest = url[colon.upperBound...]
         guard !rest.contains("?"), !rest.contains("#") else {
-            throw Self.problem("has options after ? or #, which are not supported (in a password, escape them as %3F and %23)")
+            throw Self.invalidURL("has options after ? or #, which are not supported (in a password, escape them as %3F and %23)")
         }
         // Split at the last "@", because an unescaped password may contain more of them.
         if let at = rest.lastIndex(of: "@") {
             let login = rest[..<at]
             rest = rest[rest.index(after: at)...]
             if let colon = login.firstIndex(of: ":") {
-                if colon > login.startIndex { user = try Self.plain(login[..<colon]) }
-                password = try Self.plain(login[login.index(after: colon)...])
+                if colon > login.startIndex { user = try Self.percentDecoded(login[..<colon]) }
+                password = try Self.percentDecoded(login[login.index(after: colon)...])
             } else {
                 // Like redis-cli, treat credentials without a colon as a password.
-                password = try Self.plain(login)
+                password = try Self.percentDecoded(login)
             }
             // Templates produce "redis://:@host" when there is no password. A named user logs in even with an empty one.
             if user == nil, password == "" { password = nil }
@@ -43,14 +44,14 @@ package struct RedisAddress: Sendable, Hashable {
             rest = rest[..<slash]
             if !text.isEmpty {
                 guard let number = Int(text), 0...65_535 ~= number else {
-                    throw Self.problem("has a database that is not a number in 0...65535")
+                    throw Self.invalidURL("has a database that is not a number in 0...65535")
                 }
                 database = number
             }
         }
-        guard !rest.contains(",") else { throw Self.problem("names several servers: \(Self.oneServer)") }
+        guard !rest.contains(",") else { throw Self.invalidURL("names several servers: \(Self.oneServer)") }
         if rest.hasPrefix("[") {
-            guard let end = rest.firstIndex(of: "]") else { throw Self.problem("has an IPv6 address without its closing bracket") }
+            guard let end = rest.firstIndex(of: "]") else { throw Self.invalidURL("has an IPv6 address without its closing bracket") }
             host = String(rest[rest.index(after: rest.startIndex)..<end])
             rest = rest[rest.index(after: end)...]
         } else {
@@ -60,21 +61,21 @@ package struct RedisAddress: Sendable, Hashable {
         }
         if !rest.isEmpty {
             guard rest.hasPrefix(":"), let number = Int(rest.dropFirst()), 1...65_535 ~= number else {
-                throw Self.problem("has text after the host that is not a port in 1...65535")
+                throw Self.invalidURL("has text after the host that is not a port in 1...65535")
             }
             port = number
         }
-        guard !host.isEmpty, !host.contains(where: \.isWhitespace) else { throw Self.problem("has no host") }
+        guard !host.isEmpty, !host.contains(where: \.isWhitespace) else { throw Self.invalidURL("has no host") }
     }
 
     package static let oneServer = "the tier needs the address of one server, or a host name or proxy that always points to the primary"
 
-    private static func problem(_ reason: String) -> InvalidRedisURL {
+    private static func invalidURL(_ reason: String) -> InvalidRedisURL {
         InvalidRedisURL(description: "the URL \(reason); the format is redis://user:password@host:6379/0")
     }
 
     /// Decodes percent escapes.
-    private static func plain(_ text: Substring) throws(InvalidRedisURL) -> String {
+    private static func percentDecoded(_ text: Substring) throws(InvalidRedisURL) -> String {
         var bytes: [UInt8] = [], rest = text.utf8[...]
         while let byte = rest.popFirst() {
             guard byte == UInt8(ascii: "%") else {
@@ -83,7 +84,8 @@ package struct RedisAddress: Sendable, Hashable {
             }
             let digits = String(Substring(rest.prefix(2)))
             guard digits.count == 2, digits.allSatisfy(\.isHexDigit), let code = UInt8(digits, radix: 16) else {
-                throw problem("has a percent sign in its user or password that is not followed by two hexadecimal digits; escape it as %25")
+                throw invalidURL(
+                    "has a percent sign in its user or password that is not followed by two hexadecimal digits; escape it as %25")
             }
             bytes.append(code)
             rest = rest.dropFirst(2)

@@ -16,13 +16,13 @@ internal import PeerCacheCore
 /// A pipelined connection to a Redis server. Commands are sent without waiting for earlier replies, and each caller gets its own replies.
 package final class RedisConnection: Sendable {
     private let channel: any Channel
-    private let replies: RedisReplies
+    private let replies: RedisReplyHandler
 
-    private init(_ channel: any Channel, _ replies: RedisReplies) { (self.channel, self.replies) = (channel, replies) }
+    private init(_ channel: any Channel, _ replies: RedisReplyHandler) { (self.channel, self.replies) = (channel, replies) }
 
     /// - Parameter bytesMax: The maximum size of a single reply.
     package static func open(_ address: RedisAddress, group: any EventLoopGroup, bytesMax: Int) async throws -> RedisConnection {
-        let replies = RedisReplies(bytesMax: bytesMax)
+        let replies = RedisReplyHandler(bytesMax: bytesMax)
         let bootstrap = ClientBootstrap(group: group).connectTimeout(.seconds(1)).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(replies) }
         }
@@ -52,7 +52,7 @@ package final class RedisConnection: Sendable {
 }
 
 /// The channel handler that parses replies and delivers them to the waiting callers, in order.
-private final class RedisReplies: ChannelInboundHandler, Sendable {
+private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
     private struct Waiter {

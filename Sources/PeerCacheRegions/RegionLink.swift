@@ -11,11 +11,11 @@ package final class RegionLink: Sendable {
     private struct State {
         var observer: (any RegionObserver)?
         /// The keys to invalidate. If they overflow during a long outage, their caches are cleared in the other region instead.
-        var ledger: Outbox
+        var outbox: Outbox
         var remote: RemoteRegion? { observer.map { RemoteRegion(cluster: $0.cluster) } }
         /// The buckets to invalidate, for writes whose individual keys are not known.
-        var debt = BucketDebt()
-        var tellings = 0, keysTold = 0
+        var dirtyBuckets = DirtyBuckets()
+        var batchesInFlight = 0, keysInFlight = 0
         /// Whether the region has not responded recently. While it is down, only one batch is sent at a time.
         var isDown = true
         var nextTryAt: Int64 = 0
@@ -25,16 +25,16 @@ package final class RegionLink: Sendable {
         /// When the first request failed, and whether that has been logged. These apply only until the region's first response.
         var askedSince: Int64 = 0, isReported = false
         /// The length and end of the last outage that lasted several seconds, in milliseconds.
-        var lastBreak: (length: Int64, ended: Int64) = (0, 0)
+        var lastOutage: (length: Int64, ended: Int64) = (0, 0)
 
         /// Records the outcome of a request. A single failure does not mark the region as down, because only one owner may have died.
         /// - Returns: Whether the region's reachability has changed and should be logged.
-        mutating func heard(_ isAnswer: Bool, at now: Int64) -> Bool {
+        mutating func recordOutcome(_ isAnswer: Bool, at now: Int64) -> Bool {
             let wasDown = isDown
             if isAnswer {
-                if answeredAt > 0, now - answeredAt > RegionLink.breakMin { lastBreak = (now - answeredAt, now) }
+                if answeredAt > 0, now - answeredAt > RegionLink.outageThreshold { lastOutage = (now - answeredAt, now) }
                 (isDown, answeredAt) = (false, now)
-            } else if now - answeredAt >= RegionLink.breakMin {
+            } else if now - answeredAt >= RegionLink.outageThreshold {
                 (isDown, nextTryAt) = (true, now + RegionLink.pause)
             }
             if !isAnswer, answeredAt == 0 {
@@ -48,23 +48,23 @@ package final class RegionLink: Sendable {
 
         /// Returns how far the other region's databases may lag. After an outage, they may need as long again to catch up.
         func backlog(at now: Int64) -> Int64 {
-            let length = min(lastBreak.length, BucketDebt.lateMax)
-            return now < lastBreak.ended + length ? length : 0
+            let length = min(lastOutage.length, DirtyBuckets.maxRepeatDelay)
+            return now < lastOutage.ended + length ? length : 0
         }
     }
     private let state: Lock<State>
-    private let tasks = Lock(TaskOwner(countMax: RegionLink.tellingsMax))
+    private let tasks = Lock(TaskOwner(countMax: RegionLink.maxBatchesInFlight))
     /// The tasks that send values after their invalidations. Values above the task limit are not sent.
-    private let followers = Lock(TaskOwner(countMax: RegionLink.followersMax))
-    private static let followersMax = 16_384
+    private let valueTasks = Lock(TaskOwner(countMax: RegionLink.maxValueTasks))
+    private static let maxValueTasks = 16_384
     /// The limit on attempts to send a value. After its keys move, the other region may report unsent writes for 30 seconds.
-    private static let asksMax = 40
+    private static let maxValueAttempts = 40
     /// The maximum number of batches in flight, and of keys in those batches.
-    private static let tellingsMax = 1024, keysToldMax = 4096
+    private static let maxBatchesInFlight = 1024, maxKeysInFlight = 4096
     private static let pause: Int64 = 250
     /// The region is probed if it has not responded to any request for this many milliseconds.
     private static let probeEvery: Int64 = 1_000
-    private static let breakMin: Int64 = 3_000
+    private static let outageThreshold: Int64 = 3_000
     private static let reportAfter: Int64 = 10_000
     /// An invalidation that took more than this many milliseconds is repeated later, because the databases may have lagged too.
     private static let lateAfter: Int64 = 2_000
@@ -77,15 +77,15 @@ package final class RegionLink: Sendable {
         var logger = cluster.logger
         logger[metadataKey: LogKey.region.rawValue] = "\(name)"
         self.logger = logger
-        state = Lock(State(ledger: Outbox(bytesMax: outboxBytes)))
+        state = Lock(State(outbox: Outbox(bytesMax: outboxBytes)))
     }
 
     private var now: Int64 { Int64(clamping: cluster.milliseconds) }
 
     /// Runs the observer until the task is cancelled, and restarts it if it ends.
     package func run() async {
-        tasks.withLock { $0 = TaskOwner(countMax: Self.tellingsMax) }
-        followers.withLock { $0 = TaskOwner(countMax: Self.followersMax) }
+        tasks.withLock { $0 = TaskOwner(countMax: Self.maxBatchesInFlight) }
+        valueTasks.withLock { $0 = TaskOwner(countMax: Self.maxValueTasks) }
         while !Task.isCancelled {
             do {
                 let observer = try makeObserver()
@@ -105,7 +105,7 @@ package final class RegionLink: Sendable {
             try? await ClusterClock.sleep(for: .seconds(1))
         }
         tasks.withLock { $0.stop() }
-        followers.withLock { $0.stop() }
+        valueTasks.withLock { $0.stop() }
     }
 
     // MARK: State
@@ -116,7 +116,7 @@ package final class RegionLink: Sendable {
     package struct Status: Sendable {
         package let name: String
         /// Whether the region has responded within the last few seconds.
-        package var isReached: Bool
+        package var isReachable: Bool
         /// The age of the oldest unacknowledged change, in milliseconds.
         package var behind: Int64
         package var waiting: Int
@@ -125,31 +125,31 @@ package final class RegionLink: Sendable {
     package var status: Status {
         let now = now
         return state.withLock { state in
-            let oldest = [state.ledger.oldest.map { Int64(clamping: $0.milliseconds) }, state.debt.oldest].compactMap(\.self).min()
-            return Status(name: name, isReached: !state.isDown, behind: oldest.map { max(0, now - $0) } ?? 0, waiting: state.ledger.count)
+            let oldest = [state.outbox.oldest.map { Int64(clamping: $0.milliseconds) }, state.dirtyBuckets.oldest].compactMap(\.self).min()
+            return Status(name: name, isReachable: !state.isDown, behind: oldest.map { max(0, now - $0) } ?? 0, waiting: state.outbox.count)
         }
     }
 
     /// Whether the region has responded within the last few seconds.
-    package var isReached: Bool { state.withLock { !$0.isDown } }
+    package var isReachable: Bool { state.withLock { !$0.isDown } }
 
     // MARK: Queuing
 
-    package func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) {
-        state.withLock { _ = $0.ledger.note(key, hash: hash, stamp, isBegun: true) }
+    package func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+        state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isBegun: true) }
     }
 
-    package func stored(_ key: HeldKey) {
-        state.withLock { $0.ledger.stored(key) }
+    package func stored(_ key: OwnedKey) {
+        state.withLock { $0.outbox.stored(key) }
         advance()
     }
 
-    func mayTell(of key: HeldKey, hash: UInt64) -> Bool {
-        state.withLock { $0.ledger.covers(key) || $0.debt.owes(BucketIndex(hash: hash)) }
+    func hasUnsentWrite(of key: OwnedKey, hash: UInt64) -> Bool {
+        state.withLock { $0.outbox.covers(key) || $0.dirtyBuckets.isDirty(BucketIndex(hash: hash)) }
     }
 
     func cleared(_ cache: CacheIndex, upTo stamp: Stamp) {
-        state.withLock { $0.ledger.clear(cache, upTo: stamp) }
+        state.withLock { $0.outbox.clear(cache, upTo: stamp) }
         advance()
     }
 
@@ -165,16 +165,16 @@ package final class RegionLink: Sendable {
         if started == nil { cleared(cache.index, upTo: stamp) }
     }
 
-    func owe(_ buckets: BucketSet) {
-        state.withLock { $0.debt.owe(buckets, at: self.now) }
+    func markDirty(_ buckets: BucketSet) {
+        state.withLock { $0.dirtyBuckets.markDirty(buckets, at: self.now) }
         advance()
     }
 
     /// The buckets of all unacknowledged changes, which a leaving peer hands off to the other members.
-    var untold: BucketSet {
+    var unacknowledged: BucketSet {
         state.withLock { state in
-            var pending = state.ledger.buckets
-            pending.formUnion(state.debt.all)
+            var pending = state.outbox.buckets
+            pending.formUnion(state.dirtyBuckets.all)
             return pending
         }
     }
@@ -192,10 +192,10 @@ package final class RegionLink: Sendable {
         }
         guard let observer else { return }
         let started = tasks.withLock(\.self).start {
-            let didRespond = await observer.isAnswered()
+            let didRespond = await observer.probe()
             let didChange = self.state.withLock { state in
                 state.isProbing = false
-                return state.heard(didRespond, at: self.now)
+                return state.recordOutcome(didRespond, at: self.now)
             }
             self.log(didRespond, didChange)
             if didRespond { self.advance() }
@@ -203,7 +203,7 @@ package final class RegionLink: Sendable {
         if started == nil { state.withLock { $0.isProbing = false } }
     }
 
-    private enum Telling: Sendable {
+    private enum Delivery: Sendable {
         case changes(Outbox.Batch)
         case buckets(BucketSet)
 
@@ -213,37 +213,37 @@ package final class RegionLink: Sendable {
     /// Starts sending as many batches as the limits allow.
     func advance() {
         while let (delivery, observer) = take(at: self.now) {
-            let started = tasks.withLock(\.self).start { await self.tell(delivery, observer) }
-            if started == nil { return ended(delivery, untold: delivery) }
+            let started = tasks.withLock(\.self).start { await self.send(delivery, observer) }
+            if started == nil { return ended(delivery, unacknowledged: delivery) }
         }
     }
 
-    private func take(at now: Int64) -> (Telling, RemoteRegion)? {
+    private func take(at now: Int64) -> (Delivery, RemoteRegion)? {
         state.withLock { state in
-            guard let observer = state.remote, state.tellings < (state.isDown ? 1 : Self.tellingsMax),
-                state.keysTold < Self.keysToldMax, !state.isDown || now >= state.nextTryAt
+            guard let observer = state.remote, state.batchesInFlight < (state.isDown ? 1 : Self.maxBatchesInFlight),
+                state.keysInFlight < Self.maxKeysInFlight, !state.isDown || now >= state.nextTryAt
             else { return nil }
-            if let buckets = state.debt.take(at: now) {
-                state.tellings += 1
+            if let buckets = state.dirtyBuckets.take(at: now) {
+                state.batchesInFlight += 1
                 return (.buckets(buckets), observer)
             }
-            let batch = state.ledger.take()
+            let batch = state.outbox.nextBatch()
             if batch.isEmpty { return nil }
-            state.tellings += 1
-            state.keysTold += batch.changes.count
+            state.batchesInFlight += 1
+            state.keysInFlight += batch.changes.count
             return (.changes(batch), observer)
         }
     }
 
-    private func tell(_ delivery: Telling, _ observer: RemoteRegion) async {
-        var undelivered: Telling?
+    private func send(_ delivery: Delivery, _ observer: RemoteRegion) async {
+        var undelivered: Delivery?
         switch delivery {
-        case .buckets(let buckets): if await !observer.outdate(buckets) { undelivered = delivery }
+        case .buckets(let buckets): if await !observer.invalidate(buckets) { undelivered = delivery }
         case .changes(let batch):
             let rest = await tell(batch, observer)
             if !rest.isEmpty { undelivered = .changes(rest) }
         }
-        ended(delivery, untold: undelivered)
+        ended(delivery, unacknowledged: undelivered)
         if undelivered == nil { advance() }
     }
 
@@ -251,42 +251,42 @@ package final class RegionLink: Sendable {
     private func tell(_ batch: Outbox.Batch, _ observer: RemoteRegion) async -> Outbox.Batch {
         let caches = caches.byIndex
         return await withTaskGroup(of: Outbox.Batch.self) { group in
-            for floor in batch.floors {
+            for floor in batch.clears {
                 guard let cache = caches[floor.cache] else { continue }
-                group.addTask { await observer.clear(cache) ? .init() : .init(floors: [floor]) }
+                group.addTask { await observer.clear(cache) ? .init() : .init(clears: [floor]) }
             }
             for change in batch.changes {
                 guard let cache = caches[change.key.cache] else { continue }
                 group.addTask {
-                    let answer = await observer.outdate(change.hashedKey, of: cache)
+                    let answer = await observer.invalidate(change.hashedKey, of: cache)
                     if answer == .none { return .init(changes: [change]) }
                     if cache.options.sendsValuesToRegions {
-                        _ = self.followers.withLock(\.self).start { await self.follow(change, of: cache, after: answer, observer) }
+                        _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: answer, observer) }
                     }
                     return .init()
                 }
             }
             return await group.reduce(into: .init()) { rest, one in
-                rest.floors += one.floors
+                rest.clears += one.clears
                 rest.changes += one.changes
             }
         }
     }
 
     /// Sends a written value after its invalidation has been acknowledged, unless the other region has a competing write.
-    private func follow(
-        _ change: Outbox.Change, of cache: UntypedCache, after answer: RegionAnswer, _ observer: RemoteRegion
+    private func sendValue(
+        _ change: Outbox.Change, of cache: UntypedCache, after answer: RegionResponse, _ observer: RemoteRegion
     ) async {
         let key = change.hashedKey
         var answer = answer, reply = answer
-        for _ in 0..<Self.asksMax {
-            if reply.isForLater, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
+        for _ in 0..<Self.maxValueAttempts {
+            if reply.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
             let value = self.value(writtenBy: change, in: cache)
             switch answer.next(isHeld: value != nil) {
-            case .bring(let seen):
-                reply = await observer.outdate(key, of: cache, seen: seen, by: value ?? .tombstone())
+            case .sendValue(let seen):
+                reply = await observer.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
                 if case .done = reply { return }
-            case .ask(let seen): reply = await observer.outdate(key, of: cache, seen: seen)
+            case .ask(let seen): reply = await observer.invalidate(key, of: cache, seen: seen)
             case .stop: return
             }
             if reply != .none { answer = reply }
@@ -294,22 +294,27 @@ package final class RegionLink: Sendable {
     }
 
     /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
-    private func ended(_ delivery: Telling, untold undelivered: Telling?) {
+    private func ended(_ delivery: Delivery, unacknowledged undelivered: Delivery?) {
         let now = now, lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
         let isAnswer = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
         let didChange = state.withLock { state in
-            state.tellings -= 1
-            state.keysTold -= delivery.keyCount
-            let didChange = state.heard(isAnswer, at: now), backlog = state.backlog(at: now)
+            state.batchesInFlight -= 1
+            state.keysInFlight -= delivery.keyCount
+            let didChange = state.recordOutcome(isAnswer, at: now), backlog = state.backlog(at: now)
             switch delivery {
             case .changes(let batch):
-                if case .changes(let rest)? = undelivered { state.ledger.putBack(rest) }
+                if case .changes(let rest)? = undelivered { state.outbox.requeue(rest) }
                 let delivered = batch.without(undelivered.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
-                _ = state.ledger.told(delivered)
+                _ = state.outbox.acknowledge(delivered)
                 let late = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
                 // The other region's databases may be just as late as this batch was, so invalidate its buckets again later.
-                if late > Self.lateAfter { state.debt.tellAgain(delivered.buckets, late: late, lag: lag, at: now) }
-            case .buckets: if undelivered == nil { state.debt.told(at: now, lag: max(lag, backlog)) } else { state.debt.putBack(at: now) }
+                if late > Self.lateAfter { state.dirtyBuckets.scheduleRepeat(delivered.buckets, late: late, lag: lag, at: now) }
+            case .buckets:
+                if undelivered == nil {
+                    state.dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))
+                } else {
+                    state.dirtyBuckets.requeue(at: now)
+                }
             }
             return didChange
         }
@@ -326,7 +331,7 @@ package final class RegionLink: Sendable {
 
     /// Returns the value of a write if this peer still owns the key, the value has not been replaced, and it fits in one frame.
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
-        guard cluster.routing.isOwned(change.hash), let found = cache.held(change.hashedKey), found.stamp <= change.stamp,
+        guard cluster.routing.isOwned(change.hash), let found = cache.storedValue(change.hashedKey), found.stamp <= change.stamp,
             found.bytes.readableBytes <= WireLimits.chunkBytes
         else { return nil }
         return .value(found.bytes, ttl: found.ttl, isFill: false, tags: found.tags)

@@ -18,12 +18,12 @@ package struct RegionServer: Plugin {
         )
     }
 
-    package func answer(_ message: IncomingMessage) -> Bool {
+    package func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
-        case .outdate(let digest, let seen):
-            if let request = callers.accept(message, isForOwner: false) { outdate(request, keeping: digest, seen: seen) }
-        case .outdateBuckets(let placement): outdateBuckets(message, under: placement)
-        case .owe: owe(message)
+        case .invalidateFromRegion(let digest, let seen):
+            if let request = callers.accept(message, isForOwner: false) { invalidate(request, keeping: digest, seen: seen) }
+        case .invalidateBuckets(let placement): invalidateBuckets(message, under: placement)
+        case .handOffDirtyBuckets: acceptDirtyBuckets(message)
         default: return false
         }
         return true
@@ -31,7 +31,7 @@ package struct RegionServer: Plugin {
 
     /// Removes a key that was written in another region, unless the local value is identical. A missing key also gets a tombstone, so that
     /// running loads cannot store old data. If the cache replicates values, a follow-up request sends the value or asks whether it may.
-    private func outdate(_ request: CacheRequest, keeping kept: UInt64, seen: Stamp) {
+    private func invalidate(_ request: CacheRequest, keeping kept: UInt64, seen: Stamp) {
         let cache = request.cache, key = request.key, reply = request.reply
         guard crossesRegions(cache) else { return reply.send(.ok) }
         guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else {
@@ -39,38 +39,40 @@ package struct RegionServer: Plugin {
         }
         let content = Content(request.message.content), wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
-            if kept != 0, cache.held(key).map(digest) == kept { return answer(reply, cache, key, at: cache.guardStamp(key), wasWritten) }
+            if kept != 0, cache.storedValue(key).map(digest) == kept {
+                return answer(reply, cache, key, at: cache.guardStamp(key), wasWritten)
+            }
         } else {
-            guard cache.guardStamp(key) == seen else { return reply.refuse(.overtaken) }
+            guard cache.guardStamp(key) == seen else { return reply.reject(.overtaken) }
             if content.isRemoval || wasWritten { return answer(reply, cache, key, at: seen, wasWritten) }
         }
         callers.start(reply) {
             var write = KeyOwner.Write(content: .tombstone())
             write.isFromRegion = true
-            if seen > .zero { (write.content, write.look) = (content, Look(found: nil, guardStamp: seen)) }
+            if seen > .zero { (write.content, write.versionedValue) = (content, VersionedValue(found: nil, latestKnownStamp: seen)) }
             let stored = try? await cache.owner.write(write, to: key)
             guard let stored else { return reply.send(.timedOut()) }
             switch stored.status {
             case .notOwner: reply.send(cluster.notOwner)
-            case .overtaken: reply.refuse(.overtaken)
+            case .overtaken: reply.reject(.overtaken)
             default: self.answer(reply, cache, key, at: stored.stamp, wasWritten)
             }
         }
     }
 
     private func mayHaveWritten(_ key: HashedKey, of cache: UntypedCache) -> Bool {
-        cache.options.sendsValuesToRegions && regions?.mayTell(of: cache, key) == true
+        cache.options.sendsValuesToRegions && regions?.hasUnsentWrite(of: cache, key) == true
     }
 
     /// - Parameter wasWritten: Whether a local write of the key may have been unsent before the request was applied.
     private func answer(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
         guard cache.options.sendsValuesToRegions else { return reply.send(.ok) }
-        reply.send(.outdated(known: stamp, isUnsure: wasWritten || mayHaveWritten(key, of: cache)))
+        reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))
     }
 
-    private func outdateBuckets(_ request: IncomingMessage, under placement: UInt64) {
+    private func invalidateBuckets(_ request: IncomingMessage, under placement: UInt64) {
         let reply = request.reply
-        guard let buckets = BucketSet(request.body) else { return reply.refuse(.malformed) }
+        guard let buckets = BucketSet(request.body) else { return reply.reject(.malformed) }
         let now = cluster.routing.digest
         guard placement == now else { return reply.send(.notOwner(placement: now)) }
         callers.start(reply) {
@@ -82,11 +84,11 @@ package struct RegionServer: Plugin {
     }
 
     /// Takes over the buckets that a leaving member could not invalidate in another region.
-    private func owe(_ request: IncomingMessage) {
+    private func acceptDirtyBuckets(_ request: IncomingMessage) {
         let reply = request.reply
-        guard let buckets = BucketSet(request.body) else { return reply.refuse(.malformed) }
+        guard let buckets = BucketSet(request.body) else { return reply.reject(.malformed) }
         let name = String(decoding: request.cache, as: UTF8.self)
-        regions?.links.first { $0.name == name }?.owe(buckets)
+        regions?.links.first { $0.name == name }?.markDirty(buckets)
         reply.send(.ok)
     }
 
@@ -94,10 +96,10 @@ package struct RegionServer: Plugin {
     private func drop(_ buckets: BucketSet) async {
         let stamp = cluster.mint(above: .zero), now = cluster.clock.tick(), caches = caches.byIndex
         for bucket in buckets.buckets {
-            store.dropOutdated(bucket, now: now) { caches[$0].map(crossesRegions) == true ? stamp : .zero }
+            store.dropStaleEntries(bucket, now: now) { caches[$0].map(crossesRegions) == true ? stamp : .zero }
         }
         coherence.near.removeAll()
-        coherence.changedEverything()
+        coherence.invalidateAll()
         for cache in caches.values where crossesRegions(cache) { await cache.clearBackingStore(upTo: stamp) }  // The order does not matter.
     }
 }

@@ -8,7 +8,7 @@ package import PeerCacheEngine
 /// that it replicated for owners that died before sending them.
 package final class Regions: Plugin, WriteObserver {
     package let links: [RegionLink]
-    private let recent = Lock(RecentCopies())
+    private let recent = Lock(RecentReplicatedWrites())
 
     private let cluster: Cluster
 
@@ -16,7 +16,7 @@ package final class Regions: Plugin, WriteObserver {
 
     package func handle(_ event: PluginEvent) {
         if case .tick = event { tick() }
-        if case .didPlace(let routing, let before, let moved) = event { ownersChanged(moved, before, routing) }
+        if case .didChangePlacement(let routing, let before, let moved) = event { ownersChanged(moved, before, routing) }
     }
 
     package func run() async {
@@ -27,28 +27,28 @@ package final class Regions: Plugin, WriteObserver {
 
     /// Called every 100 ms.
     package func tick() {
-        let isHeld = links.contains { !$0.isReached }
-        recent.withLock { $0.tick(at: Int64(clamping: cluster.milliseconds), isHeld: isHeld) }
+        let isHeld = links.contains { !$0.isReachable }
+        recent.withLock { $0.tick(at: Int64(clamping: cluster.milliseconds), keepsRecords: isHeld) }
         for link in links { link.tick() }
     }
 
     // MARK: Observing changes
 
     /// Returns whether the key may have a local write that another region has not acknowledged yet.
-    func mayTell(of cache: UntypedCache, _ key: HashedKey) -> Bool {
-        let held = HeldKey(key, of: cache)
-        return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.mayTell(of: held, hash: key.hash) }
+    func hasUnsentWrite(of cache: UntypedCache, _ key: HashedKey) -> Bool {
+        let held = OwnedKey(key, of: cache)
+        return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.hasUnsentWrite(of: held, hash: key.hash) }
     }
 
     /// An update of the stored value, such as a counter's, stays in its region unless values are sent to the others.
     package func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool {
         crossesRegions(cache) && !write.isFromRegion
-            && (write.look?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
+            && (write.versionedValue?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
     }
 
-    package func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) { for link in links { link.began(key, hash: hash, stamp) } }
+    package func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) { for link in links { link.began(key, hash: hash, stamp) } }
 
-    package func stored(_ key: HeldKey) { for link in links { link.stored(key) } }
+    package func stored(_ key: OwnedKey) { for link in links { link.stored(key) } }
 
     package func replicated(_ hash: UInt64) { recent.withLock { $0.insert(BucketIndex(hash: hash)) } }
 
@@ -69,9 +69,9 @@ package final class Regions: Plugin, WriteObserver {
             if before.members.count == 1, routing.placement.members.count > 1 {
                 for slot in Slot.all where routing.placement.owner(of: slot) == cluster.me { recent.moved(slot, from: cluster.me) }
             }
-            return recent.left { routing.view?.member($0)?.status == .dead }
+            return recent.takeBucketsOfDepartedOwners { routing.view?.member($0)?.status == .dead }
         }
-        for link in links { link.owe(pending) }
+        for link in links { link.markDirty(pending) }
     }
 
     // MARK: Leaving
@@ -79,15 +79,15 @@ package final class Regions: Plugin, WriteObserver {
     /// Waits up to one second for pending invalidations to be acknowledged, and then hands off the rest to the other members.
     package func drain() async {
         let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
-        while links.contains(where: { $0.isReached && !$0.untold.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
+        while links.contains(where: { $0.isReachable && !$0.unacknowledged.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return }
         }
         let copied = recent.withLock { $0.buckets }
         for link in links {
-            var pending = link.untold
-            if !link.isReached { pending.formUnion(copied) }
+            var pending = link.unacknowledged
+            if !link.isReachable { pending.formUnion(copied) }
             if pending.isEmpty { continue }
-            _ = await cluster.askMembers(Message(.owe, cache: Array(link.name.utf8), body: pending.bytes))
+            _ = await cluster.broadcast(Message(.handOffDirtyBuckets, cache: Array(link.name.utf8), body: pending.bytes))
         }
     }
 }

@@ -7,7 +7,7 @@ package protocol RegionObserver: Sendable {
 }
 
 /// Returns a digest that tells values apart without sending them. It is never zero.
-func digest(of found: Found) -> UInt64 { max(1, found.bytes.withUnsafeReadableBytes { publicHash($0) }) }
+func digest(of found: FoundValue) -> UInt64 { max(1, found.bytes.withUnsafeReadableBytes { publicHash($0) }) }
 
 /// Sends requests to another region, through an observer's cluster. The caches are this region's, because keys hash alike in all regions.
 struct RemoteRegion: Sendable {
@@ -17,41 +17,41 @@ struct RemoteRegion: Sendable {
     /// - Parameters:
     ///   - seen: The key's stamp from an earlier response. If set, nothing is dropped, and the owner checks that the stamp is unchanged.
     ///   - content: The value to store if the key still has that stamp.
-    func outdate(
+    func invalidate(
         _ key: HashedKey, of cache: UntypedCache, seen: Stamp = .zero, by content: Content = .tombstone()
-    ) async -> RegionAnswer {
+    ) async -> RegionResponse {
         // Use the current value's digest, because only the last of several writes matters.
-        let value = cache.held(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
-        let message = cache.message(.outdate(digest: value, expected: seen), key: key.bytes, content: content)
-        let answer = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionAnswer> in
-            guard case .ask(let owner) = step else { return .done(RegionAnswer.none) }
-            switch await cluster.call(owner, message, patience: cluster.requestPatience) {
-            case .outdated(let known, let mayConflict): return .done(mayConflict ? .unsure(known) : .done(known))
+        let value = cache.storedValue(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
+        let message = cache.message(.invalidateFromRegion(digest: value, expected: seen), key: key.bytes, content: content)
+        let answer = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionResponse> in
+            guard case .ask(let owner) = step else { return .done(RegionResponse.none) }
+            switch await cluster.call(owner, message, timeout: cluster.defaultTimeout) {
+            case .invalidated(let known, let mayConflict): return .done(mayConflict ? .possibleConflict(known) : .done(known))
             case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
-            case .refused(.overtaken): return .done(.overtaken)
+            case .rejected(.overtaken): return .done(.stampChanged)
             // The change is sent again later.
-            case .unanswered, .timedOut, .refused(.unsupported), .refused(.overloaded), .refused(.shuttingDown):
-                return .done(RegionAnswer.none)
+            case .unanswered, .timedOut, .rejected(.unsupported), .rejected(.overloaded), .rejected(.shuttingDown):
+                return .done(RegionResponse.none)
             // The region has no such cache, or its cache has different types.
             default: return .done(.done(.zero))
             }
         }
-        return answer ?? RegionAnswer.none
+        return answer ?? RegionResponse.none
     }
 
     /// Asks all members to drop their entries in the buckets, and returns whether all acknowledged it.
-    func outdate(_ buckets: BucketSet) async -> Bool {
-        await untilMembersAgree { await cluster.askMembers(Message(.outdateBuckets(placement: $0), body: buckets.bytes)) }
+    func invalidate(_ buckets: BucketSet) async -> Bool {
+        await untilMembersAgree { await cluster.broadcast(Message(.invalidateBuckets(placement: $0), body: buckets.bytes)) }
     }
 
     /// Clears a cache in the other region, and returns whether all members acknowledged it.
     func clear(_ cache: UntypedCache) async -> Bool {
-        let hasAllClocks = await cluster.askMembers(cache.message(.readClock))
+        let hasAllClocks = await cluster.broadcast(cache.message(.readClock))
         for _ in 0..<(hasAllClocks ? 1 : 2) {
             // If a member's clock could not be read, a second round uses a stamp that is also above that member's writes.
             let stamp = cluster.mint(above: .zero)
             let isDone = await untilMembersAgree {
-                await cluster.askMembers(cache.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
+                await cluster.broadcast(cache.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
             }
             guard isDone else { return false }
         }
@@ -59,11 +59,11 @@ struct RemoteRegion: Sendable {
     }
 
     /// Probes up to three random members, and returns whether any of them responds.
-    func isAnswered() async -> Bool {
-        let members = cluster.routing.present.shuffled().prefix(3)
+    func probe() async -> Bool {
+        let members = cluster.routing.reachableMembers.shuffled().prefix(3)
         return await withTaskGroup(of: Bool.self) { group in
             for member in members {
-                group.addTask { await cluster.call(member, Message(.readClock), patience: cluster.requestPatience).status != nil }
+                group.addTask { await cluster.call(member, Message(.readClock), timeout: cluster.defaultTimeout).status != nil }
             }
             defer { group.cancelAll() }
             return await group.contains { $0 }

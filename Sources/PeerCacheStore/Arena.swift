@@ -5,12 +5,12 @@ internal import Synchronization
 struct PageRecord {
     /// The links of the page's list, which belongs to a size class, the pool or the decommitted pages. Zero ends the list.
     var next: UInt32 = 0
-    var back: UInt32 = 0
+    var previous: UInt32 = 0
     /// The head of the free list, as an offset in the page divided by 8, or ``none`` if the only free items have never been used.
     var free: UInt16 = 0
     var used: UInt16 = 0
     /// The number of distinct items that have been allocated since the shard took the page.
-    var touched: UInt16 = 0
+    var highWaterMark: UInt16 = 0
     var sizeClass: UInt8 = 0
     var isClosed = false
 
@@ -22,15 +22,15 @@ extension UnsafeMutablePointer<PageRecord> {
     @inline(__always)
     func link(_ page: UInt32, to head: inout UInt32) {
         self[Int(page)].next = head
-        self[Int(page)].back = 0
-        if head != 0 { self[Int(head)].back = page }
+        self[Int(page)].previous = 0
+        if head != 0 { self[Int(head)].previous = page }
         head = page
     }
 
     @inline(__always)
     func unlink(_ page: UInt32, from head: inout UInt32) {
-        let (next, back) = (self[Int(page)].next, self[Int(page)].back)
-        if next != 0 { self[Int(next)].back = back }
+        let (next, back) = (self[Int(page)].next, self[Int(page)].previous)
+        if next != 0 { self[Int(next)].previous = back }
         if back != 0 { self[Int(back)].next = next } else { head = next }
     }
 }
@@ -51,13 +51,13 @@ struct Arena: ~Copyable {
 
     private struct Pool: Sendable {
         /// The list of completely free units, each represented by its first page.
-        var whole: UInt32 = 0
+        var freeUnits: UInt32 = 0
         /// The list of free pages in partly used units.
-        var single: UInt32 = 0
+        var freePages: UInt32 = 0
         var freeCount = 0
         /// The list of decommitted units, each represented by its first page.
-        var holes: UInt32 = 0
-        var holeCount = 0
+        var decommitted: UInt32 = 0
+        var decommittedCount = 0
         /// Pages `1...committed` have been committed at least once.
         var committed = 0
     }
@@ -118,7 +118,7 @@ struct Arena: ~Copyable {
     static func contains(_ offset: Int, _ bytes: Int, _ end: Int) -> Bool { offset >= pageBytes && offset &+ bytes <= end }
 
     /// The number of free pages in the pool, and the total number of pages charged to the budget.
-    var pageCounts: (free: Int, counted: Int) { pool.withLock { ($0.freeCount, $0.committed - $0.holeCount) } }
+    var pageCounts: (free: Int, counted: Int) { pool.withLock { ($0.freeCount, $0.committed - $0.decommittedCount) } }
 
     // MARK: Allocating and freeing pages
 
@@ -135,56 +135,56 @@ struct Arena: ~Copyable {
     }
 
     /// Returns a page to the pool. Nothing in the page may still be reachable.
-    func give(_ page: UInt32) {
+    func free(_ page: UInt32) {
         pool.withLock { pool in
             pool.freeCount += 1
-            guard unitPages > 1 else { return records.link(page, to: &pool.whole) }
+            guard unitPages > 1 else { return records.link(page, to: &pool.freeUnits) }
             let unit = (Int(page) - 1) / unitPages, first = UInt32(unit * unitPages + 1)
             freeInUnit[unit] += 1
-            guard freeInUnit[unit] == unitPages else { return records.link(page, to: &pool.single) }
-            for other in first..<first + UInt32(unitPages) where other != page { records.unlink(other, from: &pool.single) }
-            records.link(first, to: &pool.whole)
+            guard freeInUnit[unit] == unitPages else { return records.link(page, to: &pool.freePages) }
+            for other in first..<first + UInt32(unitPages) where other != page { records.unlink(other, from: &pool.freePages) }
+            records.link(first, to: &pool.freeUnits)
         }
     }
 
     private func pop(_ pool: inout Pool) -> UInt32 {
         pool.freeCount -= 1
-        if pool.single != 0 {
-            let page = pool.single
-            records.unlink(page, from: &pool.single)
+        if pool.freePages != 0 {
+            let page = pool.freePages
+            records.unlink(page, from: &pool.freePages)
             freeInUnit[(Int(page) - 1) / unitPages] -= 1
             return page
         }
-        let first = pool.whole
-        records.unlink(first, from: &pool.whole)
+        let first = pool.freeUnits
+        records.unlink(first, from: &pool.freeUnits)
         if unitPages > 1 {
             freeInUnit[(Int(first) - 1) / unitPages] = UInt8(unitPages - 1)
-            for other in first + 1..<first + UInt32(unitPages) { records.link(other, to: &pool.single) }
+            for other in first + 1..<first + UInt32(unitPages) { records.link(other, to: &pool.freePages) }
         }
         return first
     }
 
     /// Recommits a unit that was previously returned to the system.
     private func refill(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
-        guard pool.holes != 0, budget.reserve(unitPages * Self.pageCharge) else { return false }
+        guard pool.decommitted != 0, budget.reserve(unitPages * Self.pageCharge) else { return false }
         guard source.recommit() else {
             budget.release(unitPages * Self.pageCharge)
             return false
         }
-        let unit = pool.holes
-        records.unlink(unit, from: &pool.holes)
-        records.link(unit, to: &pool.whole)
-        pool.holeCount -= unitPages
+        let unit = pool.decommitted
+        records.unlink(unit, from: &pool.decommitted)
+        records.link(unit, to: &pool.freeUnits)
+        pool.decommittedCount -= unitPages
         pool.freeCount += unitPages
         return true
     }
 
     /// Commits pages up to the next extent boundary, or as many as the limit allows.
     private func extend(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
-        guard pool.holes == 0 else { return false }
+        guard pool.decommitted == 0 else { return false }
         var pages = min(extentPages - pool.committed % extentPages, pagesMax - pool.committed)
         while pages > 0, !budget.reserve(pages * Self.pageCharge) {
-            pages = min(pages - 1, (budget.limit - budget.counted) / Self.pageCharge) / unitPages * unitPages
+            pages = min(pages - 1, (budget.limit - budget.usedBytes) / Self.pageCharge) / unitPages * unitPages
         }
         guard pages > 0 else { return false }
         let first = pool.committed + 1
@@ -195,7 +195,7 @@ struct Arena: ~Copyable {
         }
         pool.committed += pages
         readable.store((pool.committed + 1) * Self.pageBytes, ordering: .releasing)
-        for page in stride(from: first, to: first + pages, by: unitPages).reversed() { records.link(UInt32(page), to: &pool.whole) }
+        for page in stride(from: first, to: first + pages, by: unitPages).reversed() { records.link(UInt32(page), to: &pool.freeUnits) }
         pool.freeCount += pages
         return true
     }
@@ -205,18 +205,18 @@ struct Arena: ~Copyable {
     func trim(_ budget: borrowing ByteBudget, for bytes: Int = 0) -> Int {
         pool.withLock { pool in
             var trimmed = 0
-            while pool.whole != 0, budget.counted + bytes > budget.limit {
-                let page = pool.whole
-                records.unlink(page, from: &pool.whole)
+            while pool.freeUnits != 0, budget.usedBytes + bytes > budget.limit {
+                let page = pool.freeUnits
+                records.unlink(page, from: &pool.freeUnits)
                 if extentPages * Self.pageBytes >= PageSource.alignment {
                     // This is only needed for extents of 2 MiB, because smaller ones are never backed by huge pages.
                     let start = (Int(page) - 1) / extentPages * extentPages
                     source.forbidHugePages(base + (start + 1) * Self.pageBytes, min(extentPages, pool.committed - start) * Self.pageBytes)
                 }
                 source.decommit(base + Int(page) * Self.pageBytes, unitPages * Self.pageBytes)
-                records.link(page, to: &pool.holes)
+                records.link(page, to: &pool.decommitted)
                 pool.freeCount -= unitPages
-                pool.holeCount += unitPages
+                pool.decommittedCount += unitPages
                 budget.release(unitPages * Self.pageCharge)
                 trimmed += unitPages
             }

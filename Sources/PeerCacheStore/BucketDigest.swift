@@ -24,7 +24,7 @@ package struct BucketDigest: Hashable, Sendable {
     /// Adds an entry to the digest, or removes it if it was added before.
     mutating func toggle(hash: UInt32, stamp: Stamp, isTombstone: Bool) {
         let unit = Self.unit(stamp)
-        if unit > newestUnit { self = rolled(to: unit) }
+        if unit > newestUnit { self = advanced(to: unit) }
         let sum = Self.sum(hash, stamp, isTombstone)
         if newestUnit - unit < UInt32(Self.units) { cells[Int(unit % UInt32(Self.units))] ^= sum } else { older ^= sum }
     }
@@ -43,7 +43,7 @@ package struct BucketDigest: Hashable, Sendable {
     package static func unit(_ stamp: Stamp) -> UInt32 { UInt32(truncatingIfNeeded: stamp.clock >> 32) }
 
     /// Returns the digest advanced to a later time unit. Two digests must be at the same unit before they can be compared.
-    package func rolled(to unit: UInt32) -> BucketDigest {
+    package func advanced(to unit: UInt32) -> BucketDigest {
         var digest = self
         guard unit > newestUnit else { return digest }
         for step in 1...min(UInt32(Self.units), unit - newestUnit) {

@@ -13,7 +13,7 @@ struct ByteBudget: ~Copyable {
     init(limit: Int) { limitBytes = Atomic(limit) }
 
     var limit: Int { limitBytes.load(ordering: .relaxed) }
-    var counted: Int { countedBytes.load(ordering: .relaxed) }
+    var usedBytes: Int { countedBytes.load(ordering: .relaxed) }
 
     func setLimit(_ bytes: Int) { limitBytes.store(bytes, ordering: .relaxed) }
 
@@ -22,7 +22,7 @@ struct ByteBudget: ~Copyable {
 
     var hasTooManyTombstones: Bool { tombstoneBytes.load(ordering: .relaxed) > limit / 20 }
 
-    var isExceeded: Bool { counted > limit }
+    var isExceeded: Bool { usedBytes > limit }
 
     /// Reserves `bytes`. Returns `false`, and reserves nothing, if that would exceed the limit.
     func reserve(_ bytes: Int) -> Bool {
@@ -38,13 +38,13 @@ struct ByteBudget: ~Copyable {
     }
 
     /// Reserves `bytes` even if that exceeds the limit. Use this only if the excess will be released again shortly.
-    func take(_ bytes: Int) { countedBytes.wrappingAdd(bytes, ordering: .relaxed) }
+    func forceReserve(_ bytes: Int) { countedBytes.wrappingAdd(bytes, ordering: .relaxed) }
 
     func release(_ bytes: Int) { countedBytes.wrappingSubtract(bytes, ordering: .relaxed) }
 }
 
 /// Estimates how much memory `malloc` really uses for an allocation. The budget needs this for the few allocations outside the arena.
-enum AllocatorClass {
+enum MallocSize {
     /// The size from which glibc maps separate pages for an allocation.
     private static let mappedBytes = 128 << 10
 

@@ -8,12 +8,12 @@ package struct BucketSummary: Hashable, Sendable {
     package static let words = BucketDigest.units + 2
 
     package var index: BucketIndex
-    package var floor: Stamp
+    package var watermark: Stamp
     package var digest: BucketDigest
 
-    package init(index: BucketIndex, floor: Stamp, digest: BucketDigest) {
+    package init(index: BucketIndex, watermark: Stamp, digest: BucketDigest) {
         self.index = index
-        self.floor = floor
+        self.watermark = watermark
         self.digest = digest
     }
 
@@ -21,8 +21,8 @@ package struct BucketSummary: Hashable, Sendable {
     /// either replica may have evicted older entries. Replicas that evict often therefore compare only recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
-        let local = digest.rolled(to: newest), others = other.digest.rolled(to: newest)
-        let floor = max(floor, other.floor)
+        let local = digest.advanced(to: newest), others = other.digest.advanced(to: newest)
+        let floor = max(watermark, other.watermark)
         if floor == .zero, local.older != others.older { return true }
         let first = floor == .zero ? 0 : UInt64(BucketDigest.unit(floor)) + 1
         for back in 0..<UInt32(BucketDigest.units) where newest >= back && UInt64(newest - back) >= first {
@@ -53,11 +53,11 @@ extension ByteStore {
             guard shard.slots.isHeld(bucket.slot) else { return nil }
             var leftOut = Stamp.zero
             let watermark = shard.bucket(bucket, now: now, valueBytesMax: valueBytesMax) { id, key, info, value in
-                let fresh = info.fresh(afterlife(of: id.cache))
+                let fresh = info.withoutStaleWindow(staleWindow(of: id.cache))
                 if !withExpired, let expiry = fresh.expiry, now.isAtOrAfter(expiry) { return leftOut = max(leftOut, info.stamp) }
                 body(id, key, fresh, value)
             }
-            shard.entering.visit(bucket) { gathered(CacheIndex($0), $1) }
+            shard.transferWatermarks.visit(bucket) { gathered(CacheIndex($0), $1) }
             return max(watermark, leftOut)
         }
     }
@@ -72,7 +72,7 @@ extension ByteStore {
             digest.toggle(
                 hash: UInt32(truncatingIfNeeded: id.hash >> 32), stamp: info.stamp, isTombstone: info.isTombstone || info.tagCount > 0)
         }
-        return watermark.map { BucketSummary(index: bucket, floor: $0, digest: digest) }
+        return watermark.map { BucketSummary(index: bucket, watermark: $0, digest: digest) }
     }
 
     /// Removes the entry with this stamp without raising the watermark, which would reject an older entry that replaces it.
@@ -89,7 +89,7 @@ extension ByteStore {
     ///
     /// Merges raise the eviction watermark too, so it counts only up to the last invalidation that this store has applied.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
-        shard(of: id).pointee.withLock { min($0.settledFloor(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
+        shard(of: id).pointee.withLock { min($0.settledWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
     /// Drops the entries of a bucket that are below another replica's watermark, unless that replica still has the key. Such entries may be
@@ -97,14 +97,14 @@ extension ByteStore {
     /// - Parameters:
     ///   - floor: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if it is not authoritative for that cache.
     ///   - others: The keys that the other replica has.
-    package func dropOutdated(
-        _ bucket: BucketIndex, now: Tick, except others: Set<HeldKey> = [], below floor: (CacheIndex) -> Stamp
+    package func dropStaleEntries(
+        _ bucket: BucketIndex, now: Tick, except others: Set<OwnedKey> = [], below floor: (CacheIndex) -> Stamp
     ) {
         var outdated: [(KeyID, [UInt8], Stamp)] = []
         _ = readBucket(bucket, now: now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
             let floor = floor(id.cache)
             guard info.stamp < floor else { return }
-            let ownedKey = HeldKey(cache: id.cache, bytes: Array(key))
+            let ownedKey = OwnedKey(cache: id.cache, bytes: Array(key))
             if !others.contains(ownedKey) { outdated.append((id, ownedKey.bytes, floor)) }
         }
         for (id, key, floor) in outdated { key.withUnsafeBytes { _ = drop(id, $0.bytes, below: floor) } }
@@ -112,7 +112,7 @@ extension ByteStore {
 }
 
 /// A copy of a key together with its cache. Unlike the store's own buffers, it stays valid after the shard's lock is released.
-package struct HeldKey: Hashable, Sendable {
+package struct OwnedKey: Hashable, Sendable {
     package var cache: CacheIndex
     package var bytes: [UInt8]
 

@@ -23,7 +23,7 @@ extension ByteStore {
     package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
         try reloadableCaches.withLock { (caches) throws(StoreError) in
             if caches.contains(cache) { return }
-            let charge = caches.isEmpty ? shardCount * ValueOrder.setCharge : 0
+            let charge = caches.isEmpty ? shardCount * EvictionOrder.setCharge : 0
             while !shared.budget.pointee.reserve(charge) { try makeRoom(forFixed: charge) }
             caches.append(cache)
             for number in 0..<shardCount {
@@ -37,25 +37,25 @@ extension ByteStore {
 
     /// Clears a cache by raising its watermark. Entries at or below `stamp` become misses, and writes at or below it are rejected. This
     /// takes O(1), because ``sweep(now:bytesMax:)`` drops the entries later. It has no effect if the watermark is already as high.
-    package func raiseCacheFloor(_ cache: CacheIndex, to stamp: Stamp) {
-        guard shared.caches.pointee.raiseFloor(cache.value, to: stamp) else { return }
-        clearings.wrappingAdd(1, ordering: .acquiringAndReleasing)
+    package func raiseClearWatermark(_ cache: CacheIndex, to stamp: Stamp) {
+        guard shared.caches.pointee.raiseWatermark(cache.value, to: stamp) else { return }
+        clearCount.wrappingAdd(1, ordering: .acquiringAndReleasing)
     }
 
     /// Forgets all cache clears and tag removals, because the peer's clock has moved backwards. Call this only while no slot is held.
-    package func forgetCacheFloors() {
-        shared.caches.pointee.forgetFloors()
+    package func resetClearWatermarks() {
+        shared.caches.pointee.resetWatermarks()
         shared.tags.pointee.forget()
     }
 
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was. This watermark is sent to every peer that
     /// takes over a slot or becomes a voter, so that no peer misses the clear.
-    package func cacheFloor(_ cache: CacheIndex) -> Stamp { shared.caches.pointee.floor(cache.value) }
+    package func clearWatermark(_ cache: CacheIndex) -> Stamp { shared.caches.pointee.watermark(cache.value) }
 
     /// Takes one step towards freeing `bytes` for a permanent allocation, by decommitting free pages or else by evicting values.
     func makeRoom(forFixed bytes: Int) throws(StoreError) {
         if shared.arena.pointee.trim(shared.budget.pointee, for: bytes) > 0 { return }
-        guard makePages(1, from: shared.ages.pointee.next(), except: nil) > 0 else {
+        guard freePages(1, from: shared.ages.pointee.next(), except: nil) > 0 else {
             throw .noRoom(bytes: bytes, limit: shared.budget.pointee.limit)
         }
     }

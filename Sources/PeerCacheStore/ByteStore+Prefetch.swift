@@ -2,11 +2,11 @@ internal import CXXHash
 
 extension ByteStore {
     /// The best batch size for ``prefetch(_:)``. The data of this many keys fits into the L1 cache, and their offsets fit on the stack.
-    package static let prefetched = 32
+    package static let prefetchBatchSize = 32
 
     /// Prefetches the memory that reads of these keys will need: first all index lines, then all entries, then all keys and values. The
     /// CPU's cache misses then overlap instead of adding up. This takes O(keys) and no lock, and it changes nothing.
-    /// - Parameter hashes: The hashes of the keys, ideally ``prefetched`` at a time.
+    /// - Parameter hashes: The hashes of the keys, ideally ``prefetchBatchSize`` at a time.
     package func prefetch(_ hashes: ArraySlice<UInt64>) {
         withUnsafeTemporaryAllocation(of: Int.self, capacity: hashes.count) { offsets in
             for (position, hash) in zip(offsets.indices, hashes) { offsets[position] = reader.prefetchLine(hash) }

@@ -14,10 +14,10 @@ extension ByteStore {
     package func setQuota(_ cache: CacheIndex, _ bytes: Int?) throws(StoreError) {
         guard let cell = shared.caches.pointee.cell(cache.value) else { return }
         try quotas.withLock { (quotas) throws(StoreError) in
-            let charge = shardCount * ValueOrder.setCharge
+            let charge = shardCount * EvictionOrder.setCharge
             let hasQuota = quotas.contains(cache.value)
             if bytes != nil, !hasQuota {
-                guard quotas.count < ValueOrder.quotasMax else { throw .tooManyQuotas(max: ValueOrder.quotasMax) }
+                guard quotas.count < EvictionOrder.quotasMax else { throw .tooManyQuotas(max: EvictionOrder.quotasMax) }
                 while !shared.budget.pointee.reserve(charge) { try makeRoom(forFixed: charge) }
                 quotas.append(cache.value)
             }
@@ -31,7 +31,7 @@ extension ByteStore {
             }
         }
         evictEvenly(cache.value)
-        keepQuota(cache.value, from: 0)
+        enforceQuota(cache.value, from: 0)
     }
 
     /// Evicts a cache's excess over its quota. Each shard contributes in proportion to its share of the cache.
@@ -39,7 +39,7 @@ extension ByteStore {
         let all = shared.caches.pointee.valueBytes(cache)
         guard let excess = excess(cache), all > 0 else { return }
         for number in 0..<shardCount {
-            let own = shared.caches.pointee.counts(cache, shard: number)?.pointee.valueBytesNow ?? 0
+            let own = shared.caches.pointee.counts(cache, shard: number)?.pointee.currentValueBytes ?? 0
             var share = Int(Double(excess) * (Double(own) / Double(all)))
             while share > 0 {
                 let freed = cells[number].withLock { $0.evict(cache, bytes: share) }
@@ -49,7 +49,7 @@ extension ByteStore {
     }
 
     /// Evicts a cache's excess over its quota from one shard after another. This is needed if a write's own shard could not free enough.
-    func keepQuota(_ cache: UInt16, from first: Int) {
+    func enforceQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
                 if cells[(first + step) & (shardCount - 1)].withLock({ $0.evict(cache, bytes: excess) }) == 0 { break }
@@ -72,7 +72,7 @@ extension Shard {
         guard let quota = shared.caches.pointee.cell(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0, !request.isTombstone else {
             return true
         }
-        let incoming = EntryRef.ownCharge + request.layout.charge
+        let incoming = EntryRef.headerCharge + request.layout.charge
         guard incoming <= quota else { return false }
         let replaced = found != 0 && !entries[found].state.isTombstone ? charge(entries[found]) : 0
         let excess = shared.caches.pointee.valueBytes(cache) + incoming - replaced - quota
@@ -100,7 +100,7 @@ extension Shard {
         if hasQuota {
             order.addSet(for: cache, entries)
         } else {
-            order.removeSet(of: cache, CountedMemory(shared), entries)
+            order.removeSet(of: cache, BudgetedMemory(shared), entries)
         }
         publishAge()
     }

@@ -3,7 +3,7 @@ internal import Synchronization
 
 extension ByteStore {
     /// The maximum size of a key and value that are read without the shard's lock. They are copied to the reader's stack.
-    static let quickBytesMax = 1024
+    static let optimisticReadBytesMax = 1024
     /// Longer values are copied in steps, and the lock is released between the steps.
     private static let stepBytes = 64 << 10
     private static let attempts = 3
@@ -19,12 +19,12 @@ extension ByteStore {
         _ id: KeyID, _ key: RawSpan, into destination: UnsafeMutableRawBufferPointer, now: Tick, withTags: Bool = false
     ) -> ReadResult {
         key.withUnsafeBytes { key in
-            withUnsafeTemporaryAllocation(byteCount: Self.quickBytesMax, alignment: 8) { buffer in
+            withUnsafeTemporaryAllocation(byteCount: Self.optimisticReadBytesMax, alignment: 8) { buffer in
                 let start = buffer.baseAddress.unsafelyUnwrapped
-                let found = quick(id, key, now: now, start)
+                let found = readOptimistically(id, key, now: now, start)
                 switch found.outcome {
                 case .miss: return .miss
-                case .slow: return slowCopy(id, key, into: destination, now: now, withTags: withTags)
+                case .needsLock: return slowCopy(id, key, into: destination, now: now, withTags: withTags)
                 case .hit:
                     let bytes = Int(found.valueBytes)
                     guard bytes <= destination.count else { return .tooSmall(found.info) }
@@ -45,7 +45,7 @@ extension ByteStore {
             // The last attempt holds the lock for the whole copy, so that concurrent writes cannot starve the reader.
             let stepMax = attempt == Self.attempts ? Int.max : Self.stepBytes
             let (result, isWhole) = shard(of: id).pointee.withLock { shard -> (ReadResult, Bool) in
-                guard let entry = shard.use(id, key, now: now) else { return (.miss, true) }
+                guard let entry = shard.findAndRecordHit(id, key, now: now) else { return (.miss, true) }
                 let info = entry.info, range = info.range(withTags: withTags)
                 guard range.count <= destination.count else { return (.tooSmall(info), true) }
                 guard range.count <= stepMax else { return (.hit(info), false) }
@@ -96,12 +96,12 @@ extension ByteStore {
         _ id: KeyID, _ key: RawSpan, now: Tick, upTo limit: Int = .max, withTags: Bool = false, _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
         key.withUnsafeBytes { key in
-            withUnsafeTemporaryAllocation(byteCount: Self.quickBytesMax, alignment: 8) { buffer in
+            withUnsafeTemporaryAllocation(byteCount: Self.optimisticReadBytesMax, alignment: 8) { buffer in
                 let start = buffer.baseAddress.unsafelyUnwrapped
-                let found = quick(id, key, now: now, start)
+                let found = readOptimistically(id, key, now: now, start)
                 switch found.outcome {
                 case .miss: return false
-                case .slow: return slowVisit(id, key, now: now, limit, withTags: withTags, body)
+                case .needsLock: return slowVisit(id, key, now: now, limit, withTags: withTags, body)
                 case .hit:
                     let value = UnsafeRawBufferPointer(start: start + ChunkLayout.header + key.count, count: Int(found.valueBytes))
                     body(found.info, value.bytes)
@@ -118,7 +118,7 @@ extension ByteStore {
         enum Step { case done(Bool), copy(EntryInfo) }
         for attempt in 1...Self.attempts {
             let step = shard(of: id).pointee.withLock { shard -> Step in
-                guard let entry = shard.use(id, key, now: now) else { return .done(false) }
+                guard let entry = shard.findAndRecordHit(id, key, now: now) else { return .done(false) }
                 let info = entry.info, range = info.range(withTags: withTags)
                 if info.valueBytes > limit {
                     body(info, RawSpan())
@@ -152,14 +152,16 @@ extension ByteStore {
 
     // MARK: Lock-free reads
 
-    /// Attempts an optimistic read. If the outcome is `.slow`, the caller must repeat the read under the shard's lock.
+    /// Attempts an optimistic read. If the outcome is `.needsLock`, the caller must repeat the read under the shard's lock.
     @inline(__always)
-    private func quick(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ buffer: UnsafeMutableRawPointer) -> Sighting {
+    private func readOptimistically(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ buffer: UnsafeMutableRawPointer)
+        -> OptimisticRead
+    {
         let cell = shard(of: id)
         let seqLock = reader.gate(Slot(hash: id.hash).index &>> shardShift)
-        if shared.sample.pointee.has(id.hash) { shared.sample.pointee.read(id.hash, now: now) }
+        if shared.sample.pointee.isSampled(id.hash) { shared.sample.pointee.read(id.hash, now: now) }
         for _ in 0..<Self.attempts {
-            let number = seqLock.begin()
+            let number = seqLock.beginRead()
             guard number & 1 == 0 else { continue }
             var found = reader.find(id, key, buffer)
             guard seqLock.isUnchanged(since: number) else { continue }
@@ -168,21 +170,21 @@ extension ByteStore {
                 found.outcome = .miss
                 return found
             }
-            if seqLock.era.wantsHit(found.tail) {
+            if seqLock.era.shouldRecordHit(found.tail) {
                 // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
                 _ = cell.pointee.withLockIfAvailable { shard in
-                    if seqLock.begin() == number { shard.order.hit(found.handle, shard.entries) }
+                    if seqLock.beginRead() == number { shard.order.hit(found.handle, shard.entries) }
                 }
             }
             return found
         }
-        return Sighting(outcome: .slow)
+        return OptimisticRead(outcome: .needsLock)
     }
 }
 
 /// The result of an optimistic read, with a snapshot of the entry's header if the key was found.
-struct Sighting {
-    enum Outcome { case hit, miss, slow }
+struct OptimisticRead {
+    enum Outcome { case hit, miss, needsLock }
 
     var outcome: Outcome
     var handle: UInt32 = 0
@@ -216,30 +218,30 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
     let base: UnsafeMutableRawPointer
     let arena: UnsafeMutablePointer<Arena>
 
-    init(plan: FixedPlan, fixed: UnsafeMutableRawPointer, arena: UnsafeMutablePointer<Arena>) {
+    init(plan: FixedLayout, fixed: UnsafeMutableRawPointer, arena: UnsafeMutablePointer<Arena>) {
         roots = plan.roots(fixed)
         rootShift = plan.rootShift
-        gates = plan.gates(fixed)
+        gates = plan.seqLocks(fixed)
         base = arena.pointee.base
         self.arena = arena
     }
 
     @inline(__always)
-    func gate(_ shard: Int) -> Gate { Gate(gates + shard &* Gate.bytes) }
+    func gate(_ shard: Int) -> SeqLock { SeqLock(gates + shard &* SeqLock.bytes) }
 
     /// Looks up a key. The entry's key and value are copied to `buffer` first, and the key is compared in that copy.
     @inline(__always)
-    func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer) -> Sighting {
+    func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer) -> OptimisticRead {
         let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
         let end = arena.pointee.readableEnd
-        guard let block = block(hash, end) else { return Sighting(outcome: .miss) }
+        guard let block = block(hash, end) else { return OptimisticRead(outcome: .miss) }
         let lines = block.lines
         var number = ShardIndex.line(hash, lines)
         for _ in 0..<ShardIndex.probeMax {
             let line = IndexLine(address: base + block.offset + number &* IndexLine.bytes)
             var (candidates, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
             while candidates != 0 {
-                let found = look(line.handle(candidates.trailingZeroBitCount), hash, id.cache.value, key, buffer, end)
+                let found = readEntry(line.handle(candidates.trailingZeroBitCount), hash, id.cache.value, key, buffer, end)
                 if case .miss = found.outcome {
                     candidates &= candidates &- 1
                 } else {
@@ -249,59 +251,61 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
             if overflow == 0 { break }
             number = number &+ 1 == lines ? 0 : number &+ 1
         }
-        return Sighting(outcome: .miss)
+        return OptimisticRead(outcome: .miss)
     }
 
     @inline(__always)
     func block(_ hash: UInt32, _ end: Int) -> IndexWord? {
-        var word = IndexWord(bits: Words.load32(UnsafeRawPointer(roots + Int(hash &>> rootShift))))
+        var word = IndexWord(bits: RelaxedAtomics.load32(UnsafeRawPointer(roots + Int(hash &>> rootShift))))
         var shift = rootShift
         while word.isDirectory {
             let depth = UInt32(truncatingIfNeeded: word.depth)
             guard depth <= shift, Arena.contains(word.offset, 4 &<< word.depth, end) else { return nil }
             shift &-= depth
-            word = IndexWord(bits: Words.load32(base + word.offset + (Int(hash &>> shift) & ((1 &<< word.depth) &- 1)) &* 4))
+            word = IndexWord(bits: RelaxedAtomics.load32(base + word.offset + (Int(hash &>> shift) & ((1 &<< word.depth) &- 1)) &* 4))
         }
         guard !word.isEmpty, Arena.contains(word.offset, word.lines &* IndexLine.bytes, end) else { return nil }
         return word
     }
 
     @inline(__always)
-    private func look(
+    private func readEntry(
         _ handle: UInt32, _ hash: UInt32, _ cache: UInt16, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer, _ end: Int
-    ) -> Sighting {
-        guard Arena.contains(Int(handle) &* 16, EntryRef.bytes, end) else { return Sighting(outcome: .miss) }
+    ) -> OptimisticRead {
+        guard Arena.contains(Int(handle) &* 16, EntryRef.bytes, end) else { return OptimisticRead(outcome: .miss) }
         let address = base + Int(handle) &* 16
-        let head = Words.load(address)
-        let ends = Words.load(address + 24)
+        let head = RelaxedAtomics.load(address)
+        let ends = RelaxedAtomics.load(address + 24)
         let tail = UInt32(truncatingIfNeeded: ends &>> 32)
-        guard UInt32(truncatingIfNeeded: head) == hash, UInt16(truncatingIfNeeded: tail) == cache else { return Sighting(outcome: .miss) }
-        let lengths = Words.load(address + 8)
+        guard UInt32(truncatingIfNeeded: head) == hash, UInt16(truncatingIfNeeded: tail) == cache else {
+            return OptimisticRead(outcome: .miss)
+        }
+        let lengths = RelaxedAtomics.load(address + 8)
         let valueBytes = UInt32(truncatingIfNeeded: lengths)
         let total = ChunkLayout.header &+ key.count &+ Int(valueBytes)
-        guard total <= ByteStore.quickBytesMax, !EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)).isChain else {
-            return Sighting(outcome: .slow)
+        guard total <= ByteStore.optimisticReadBytesMax, !EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)).isChain else {
+            return OptimisticRead(outcome: .needsLock)
         }
         let chunk = Int(head &>> 32) &* 8
-        guard Arena.contains(chunk, (total &+ 7) & ~7, end) else { return Sighting(outcome: .slow) }
-        let first = Words.load(base + chunk)
-        guard Int(first & 0xFFFF) == key.count else { return Sighting(outcome: .miss) }
-        Words.store(buffer, first)
-        Words.copy(to: buffer + 8, from: base + chunk + 8, bytes: total &- 8)
+        guard Arena.contains(chunk, (total &+ 7) & ~7, end) else { return OptimisticRead(outcome: .needsLock) }
+        let first = RelaxedAtomics.load(base + chunk)
+        guard Int(first & 0xFFFF) == key.count else { return OptimisticRead(outcome: .miss) }
+        RelaxedAtomics.store(buffer, first)
+        RelaxedAtomics.copy(to: buffer + 8, from: base + chunk + 8, bytes: total &- 8)
         if let start = key.baseAddress {
             guard KeyBytes.areEqual(UnsafeRawPointer(buffer + ChunkLayout.header), start, key.count) else {
-                return Sighting(outcome: .miss)
+                return OptimisticRead(outcome: .miss)
             }
         }
-        return Sighting(
+        return OptimisticRead(
             outcome: .hit, handle: handle, valueBytes: valueBytes, expiry: UInt32(truncatingIfNeeded: lengths &>> 32),
-            clock: Words.load(address + 16), origin: UInt32(truncatingIfNeeded: ends), tail: tail)
+            clock: RelaxedAtomics.load(address + 16), origin: UInt32(truncatingIfNeeded: ends), tail: tail)
     }
 }
 
 extension ByteStore {
     /// Counts a use of an entry without reading it. `hash` is the upper half of the key's hash.
-    package func noteRead(hash: UInt32, in cache: CacheIndex) {
+    package func recordRead(hash: UInt32, in cache: CacheIndex) {
         shard(of: KeyID(hash: UInt64(hash) << 32, cache: cache)).pointee.withLock { shard in
             let entries = shard.entries
             let handle = shard.index.find(hash) { entries[$0].hash == hash && entries[$0].cache == cache.value }

@@ -12,27 +12,27 @@ extension ByteStore {
     }
 
     /// Makes a slot writable, in O(caches), for caches whose entries are about to be transferred. The slot's existing watermarks do not
-    /// apply to these caches until ``settle(_:where:)`` or ``forget(_:where:)`` is called. See ``EnteringFloors``.
-    package func enter(_ slot: Slot, _ caches: [CacheIndex]) {
+    /// apply to these caches until ``endTransfer(_:where:)`` or ``forget(_:where:)`` is called. See ``TransferWatermarks``.
+    package func beginTransfer(_ slot: Slot, _ caches: [CacheIndex]) {
         shard(ofSlot: slot.index)?.pointee.withLock { shard in
             shard.slots.adopt(slot.index)
-            shard.entering.begin(slot.index, caches.map(\.value))
+            shard.transferWatermarks.begin(slot.index, caches.map(\.value))
         }
     }
 
     /// Ends the transfer of the matching caches, so that the slot's watermarks apply to them from now on.
-    package func settle(_ slot: Slot, where isSettled: (CacheIndex) -> Bool) {
-        shard(ofSlot: slot.index)?.pointee.withLock { $0.entering.end(slot.index) { isSettled(CacheIndex($0)) } }
+    package func endTransfer(_ slot: Slot, where isSettled: (CacheIndex) -> Bool) {
+        shard(ofSlot: slot.index)?.pointee.withLock { $0.transferWatermarks.end(slot.index) { isSettled(CacheIndex($0)) } }
     }
 
     /// Releases a slot, and removes its entries and watermarks. This takes O(entries in the slot), without releasing the shard's lock.
-    package func forget(_ slot: Slot) {
+    package func release(_ slot: Slot) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.forget(slot.index) }
     }
 
     /// Removes the matching caches' entries from a slot that is still held for other caches. Watermarks are not raised, because this peer
     /// no longer serves those entries. This takes O(entries in the slot), without releasing the shard's lock.
-    package func forget(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
+    package func release(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.forgetEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
     }
 
@@ -43,28 +43,28 @@ extension ByteStore {
 
     /// Returns whether a slot has neither entries nor watermarks, so that transferring it would have no effect. This includes slots that
     /// are not held. It takes O(neighbouring entries in the index).
-    package func isBlank(_ slot: Slot) -> Bool {
+    package func isEmpty(_ slot: Slot) -> Bool {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.isBlank(slot.index) } ?? true
     }
 
     /// Raises a bucket's eviction watermark in O(1), without dropping any entries. It has no effect if the watermark is already as high or
     /// the slot is not held. In stores below 8 MiB, neighbouring buckets of the slot share the watermark.
-    /// - Parameter gathered: Returns the watermark of each cache. If it is `nil`, `stamp` applies to all caches.
-    package func raiseFloor(of bucket: BucketIndex, to stamp: Stamp, gathered: ((CacheIndex) -> Stamp)? = nil) {
+    /// - Parameter cacheWatermark: Returns the watermark of each cache. If it is `nil`, `stamp` applies to all caches.
+    package func raiseWatermark(of bucket: BucketIndex, to stamp: Stamp, cacheWatermark: ((CacheIndex) -> Stamp)? = nil) {
         shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
             shard.slots.raiseFloor(bucket, to: stamp)
-            shard.entering.raise(bucket) { gathered?(CacheIndex($0)) ?? stamp }
-            shard.watermarks.raiseAll { gathered?(CacheIndex($0)) ?? stamp }
+            shard.transferWatermarks.raise(bucket) { cacheWatermark?(CacheIndex($0)) ?? stamp }
+            shard.watermarks.raiseAll { cacheWatermark?(CacheIndex($0)) ?? stamp }
         }
     }
 
     /// Raises the watermarks as if an entry of the key with this stamp had been dropped.
-    package func raiseFloor(for id: KeyID, to stamp: Stamp) {
+    package func raiseWatermark(for id: KeyID, to stamp: Stamp) {
         shard(of: id).pointee.withLock { $0.raiseFloor(hash: UInt32(id.hash >> 32), to: stamp, of: id.cache.value) }
     }
 
     /// Returns a bucket's eviction watermark in O(1), or ``Stamp/zero`` if the store does not hold the slot.
-    package func floor(of bucket: BucketIndex) -> Stamp {
+    package func watermark(of bucket: BucketIndex) -> Stamp {
         shard(ofSlot: bucket.slot)?.pointee.withLock { $0.slots.floor(bucket) } ?? .zero
     }
 }

@@ -72,7 +72,7 @@ extension ByteStore {
     func reserveForTags(_ bytes: Int) {
         while !shared.budget.pointee.reserve(bytes) {
             // A removal must not be lost. If nothing can be evicted now, the regular sweep restores the limit later.
-            do { try makeRoom(forFixed: bytes) } catch { return shared.budget.pointee.take(bytes) }
+            do { try makeRoom(forFixed: bytes) } catch { return shared.budget.pointee.forceReserve(bytes) }
         }
     }
 

@@ -15,8 +15,8 @@ extension ByteStore {
     ///   - ttl: The lifetime from the stamp's time, or `nil` for no expiry. It is rounded down to 64 ms and capped at about four years.
     ///   - now: The current time on the clock that `mint` uses.
     ///   - mint: Receives the key's latest known stamp and returns the new stamp. It is called once, under the shard's lock, unless the
-    ///     result is `.notHolder`. If it returns `nil` or a stamp that is not higher, nothing changes except for evictions to make room.
-    /// - Returns: The result and the new stamp, which is ``Stamp/zero`` for `.notHolder` and `.refused`.
+    ///     result is `.notReplica`. If it returns `nil` or a stamp that is not higher, nothing changes except for evictions to make room.
+    /// - Returns: The result and the new stamp, which is ``Stamp/zero`` for `.notReplica` and `.refused`.
     package func set(
         _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), ttl: Duration?, now: Tick,
         mint: (Stamp) -> Stamp?
@@ -89,7 +89,7 @@ extension ByteStore {
 
     /// Writes with `stamp`, or with the stamp that `mint` returns if `stamp` is `nil`.
     func write(_ request: WriteRequest, stamp: Stamp? = nil, mint: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
-        guard let cell = shared.caches.pointee.cell(request.id.cache.value) else { return (.notHolder, .zero) }
+        guard let cell = shared.caches.pointee.cell(request.id.cache.value) else { return (.notReplica, .zero) }
         let own = shard(of: request.id)
         var request = request
         request.afterlife = cell.pointee.afterlife.load(ordering: .relaxed)
@@ -104,25 +104,25 @@ extension ByteStore {
             switch step {
             case .done(let result, let stamp):
                 if cell.pointee.quota.load(ordering: .relaxed) > 0, result == .stored, !request.isTombstone {
-                    keepQuota(request.id.cache.value, from: request.id.slot.index &>> shardShift &+ 1)
+                    enforceQuota(request.id.cache.value, from: request.id.slot.index &>> shardShift &+ 1)
                 }
                 return (result, stamp)
             case .again: break
             case .blocked(let donor):
                 // No lock is held here. If no other shard can free a page, the next attempt is the last one.
-                if makePages(1, from: donor, except: own) == 0, !mayChooseDonor { rounds = Self.roundsMax }
+                if freePages(1, from: donor, except: own) == 0, !mayChooseDonor { rounds = Self.roundsMax }
             }
         }
     }
 
     /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free. Returns the number of pages freed.
-    func makePages(_ pages: Int, from donor: Int, except own: UnsafeMutablePointer<Lock<Shard>>?) -> Int {
+    func freePages(_ pages: Int, from donor: Int, except own: UnsafeMutablePointer<Lock<Shard>>?) -> Int {
         var freed = 0
         for step in 0..<shardCount where freed < pages {
             let cell = cells + (donor + step) % shardCount
             if cell == own { continue }
             let needed = pages - freed
-            freed += cell.pointee.withLock { $0.givePages(needed, dropsMax: Shard.evictionsMax).pages }
+            freed += cell.pointee.withLock { $0.freePages(needed, dropsMax: Shard.evictionsMax).pages }
         }
         return freed
     }

@@ -1,6 +1,6 @@
 // PeerCacheStore keeps the encoded entries that a peer owns or replicates, within a fixed memory limit. The engine calls `ByteStore`, which
 // routes each key to a `Shard`. A shard has a hash index (`ShardIndex`), a slab allocator (`Slab`) over the shared `Arena`, eviction lists
-// (`ValueOrder` and the Policy folder), a `TimerWheel` for expiry, and the eviction watermarks of its slots.
+// (`EvictionOrder` and the Policy folder), a `TimerWheel` for expiry, and the eviction watermarks of its slots.
 
 package import PeerCacheCore
 internal import Synchronization
@@ -28,11 +28,11 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     /// The memory that eviction cannot free.
     let fixedBytes: Int
     /// The lowest limit that ``setLimit(_:)`` can set.
-    let limitFloor: Int
-    let upkeep = Lock(Upkeep())
+    let minimumLimit: Int
+    let sweepState = Lock(SweepState())
     let expiryHand = Atomic<Int>(0)
     /// The number of times that a cache has been cleared.
-    let clearings = Atomic<Int>(0)
+    let clearCount = Atomic<Int>(0)
     /// The indices of the caches that have a quota.
     let quotas = Lock<[UInt16]>([])
     let reloadableCaches = Lock<[CacheIndex]>([])
@@ -55,8 +55,8 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         let count = shards ?? Self.powerOfTwo(atMost: min(32, max(limit / (16 << 20), min(8, limit / (4 << 20)))))
         guard count >= 1, count <= shardsMax, count.nonzeroBitCount == 1 else { throw .invalidShards(count: count, max: shardsMax) }
 
-        let plan = FixedPlan(limit: limit, shards: count)
-        let fixedCharge = plan.bytes + count * Self.cellCharge + Self.sharedCharge(count) + MemorySample.charge(limit: limit)
+        let plan = FixedLayout(limit: limit, shards: count)
+        let fixedCharge = plan.bytes + count * Self.cellCharge + Self.sharedCharge(count) + MissRatioEstimator.charge(limit: limit)
         let reach = min(Arena.bytesMax, max(limitMax ?? limit.multipliedReportingOverflow(by: 4).partialValue, limit))
         guard let fixed = pages.reserve(plan.bytes) else { throw .noMemory(bytes: plan.bytes) }
         guard pages.commit(fixed.base, plan.bytes),
@@ -69,12 +69,12 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         fixedMemory = fixed
         shardCount = count
         shardShift = (Slot.count / count).trailingZeroBitCount
-        limitFloor = max(plan.floorsPerSlot << 20, count * (64 << 10))
+        minimumLimit = max(plan.watermarksPerSlot << 20, count * (64 << 10))
         fixedBytes = fixedCharge
         shared = StoreShared(limit: limit, shards: count, policy: policy, arena: arena)
         cells = .allocate(capacity: count)
         reader = StoreReader(plan: plan, fixed: fixed.base, arena: shared.arena)
-        shared.budget.pointee.take(fixedBytes)
+        shared.budget.pointee.forceReserve(fixedBytes)
         for number in 0..<count {
             let shard = plan.shard(
                 number, fixed: fixed.base, shared: shared, policy: policy, isExact: isExact,
@@ -85,7 +85,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
 
     deinit {
         for number in 0..<shardCount {
-            cells[number].withLock { $0.order.deallocate(CountedMemory(shared)) }
+            cells[number].withLock { $0.order.deallocate(BudgetedMemory(shared)) }
         }
         cells.deinitialize(count: shardCount)
         cells.deallocate()
@@ -94,13 +94,13 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     }
 
     private static var cellCharge: Int {
-        MemoryLayout<Lock<Shard>>.stride + AllocatorClass.charge(MemoryLayout<Shard>.stride) + AllocatorClass.charge(64)
-            + ValueOrder.setCharge
+        MemoryLayout<Lock<Shard>>.stride + MallocSize.charge(MemoryLayout<Shard>.stride) + MallocSize.charge(64)
+            + EvictionOrder.setCharge
     }
 
     private static func sharedCharge(_ shards: Int) -> Int {
-        ShardAges.charge(shards: shards) + CacheTable.directoryCharge + AllocatorClass.charge(MemoryLayout<CacheTable>.stride)
-            + AllocatorClass.charge(MemoryLayout<ByteBudget>.stride) + AllocatorClass.charge(MemoryLayout<Arena>.stride)
+        ShardAges.charge(shards: shards) + CacheTable.directoryCharge + MallocSize.charge(MemoryLayout<CacheTable>.stride)
+            + MallocSize.charge(MemoryLayout<ByteBudget>.stride) + MallocSize.charge(MemoryLayout<Arena>.stride)
     }
 
     static func powerOfTwo(atMost number: Int) -> Int { 1 << (Int.bitWidth - 1 - max(1, number).leadingZeroBitCount) }
@@ -124,9 +124,9 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
 
     /// Returns the metadata of a key's entry, including tombstones and expired entries, but not cleared ones. This does not affect the
     /// eviction order.
-    package func held(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.held(id, $1)?.info } }
+    package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.held(id, $1)?.info } }
 
     /// Returns the key's latest known stamp, which a write must exceed. This is the entry's stamp or, without an entry, the higher of the
     /// bucket's and the cache's watermarks. If the value was removed by a tag, the result is above the value's stamp.
-    package func guardStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.guardStamp(id, $1) } }
+    package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.guardStamp(id, $1) } }
 }

@@ -5,7 +5,7 @@ internal import Synchronization
 struct CacheCell: ~Copyable {
     /// The clock of the stamp up to which the cache was cleared. It only decreases when the peer's clock moves backwards. The stamp's
     /// origin does not fit into the same word, so it is kept under the table's lock. It is only needed if two clocks are equal.
-    let floorClock = Atomic<UInt64>(0)
+    let watermarkClock = Atomic<UInt64>(0)
     /// The quota in bytes, or 0 if the cache has none.
     let quota = Atomic<Int>(0)
     /// Whether the cache's values begin with a ``SourceVersion``.
@@ -23,13 +23,13 @@ struct CacheCounts: ~Copyable {
     private let valueBytes = Atomic<Int>(0)
     private let evictions = Atomic<Int>(0)
 
-    var evictionsNow: Int { evictions.load(ordering: .relaxed) }
+    var currentEvictions: Int { evictions.load(ordering: .relaxed) }
 
     @inline(__always)
     func addEviction() { evictions.store(evictions.load(ordering: .relaxed) &+ 1, ordering: .relaxed) }
 
     /// The bytes used by values, without tombstones. This is what a quota limits.
-    var valueBytesNow: Int { valueBytes.load(ordering: .relaxed) }
+    var currentValueBytes: Int { valueBytes.load(ordering: .relaxed) }
 
     @inline(__always)
     func add(bytes more: Int, isTombstone: Bool, sign: Int) {
@@ -45,7 +45,7 @@ struct CacheCounts: ~Copyable {
     var usage: CacheUsage {
         CacheUsage(
             entries: entries.load(ordering: .relaxed), tombstones: tombstones.load(ordering: .relaxed),
-            bytes: bytes.load(ordering: .relaxed), valueBytes: valueBytesNow)
+            bytes: bytes.load(ordering: .relaxed), valueBytes: currentValueBytes)
     }
 }
 
@@ -58,7 +58,7 @@ struct CacheTable: ~Copyable {
     private static let pageCount = cachesMax / perPage
     private static let cellsBytes = perPage * MemoryLayout<CacheCell>.stride
     private static let countsBytes = perPage * MemoryLayout<CacheCounts>.stride
-    static let directoryCharge = AllocatorClass.charge(pageCount * MemoryLayout<Page>.stride)
+    static let directoryCharge = MallocSize.charge(pageCount * MemoryLayout<Page>.stride)
 
     private typealias Page = Atomic<UnsafeMutableRawPointer?>
 
@@ -66,7 +66,7 @@ struct CacheTable: ~Copyable {
         var list: [String] = []
         var indices: [String: UInt16] = [:]
         /// The origin part of each cache's watermark.
-        var floorOrigins: [UInt32] = []
+        var watermarkOrigins: [UInt32] = []
     }
 
     private let shards: Int
@@ -86,7 +86,7 @@ struct CacheTable: ~Copyable {
     }
 
     private var pageBytes: Int { Self.cellsBytes + shards * Self.countsBytes }
-    private var pageCharge: Int { AllocatorClass.charge(pageBytes + 64) }  // The extra 64 bytes allow for alignment.
+    private var pageCharge: Int { MallocSize.charge(pageBytes + 64) }  // The extra 64 bytes allow for alignment.
 
     private func makePage() -> UnsafeMutableRawPointer {
         let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: 64)
@@ -98,7 +98,7 @@ struct CacheTable: ~Copyable {
     }
 
     /// Returns the bytes charged for a name, which cover its text, its list element and its share of the growing dictionary.
-    static func nameCharge(_ name: String) -> Int { AllocatorClass.charge(name.utf8.count + 32) + 128 }
+    static func nameCharge(_ name: String) -> Int { MallocSize.charge(name.utf8.count + 32) + 128 }
 
     @inline(__always)
     private func page(_ cache: UInt16) -> UnsafeMutableRawPointer? {
@@ -121,12 +121,12 @@ struct CacheTable: ~Copyable {
     /// Returns the bytes used by a cache's values in all shards, in O(shards).
     func valueBytes(_ cache: UInt16) -> Int {
         var bytes = 0
-        for shard in 0..<shards { bytes &+= counts(cache, shard: shard)?.pointee.valueBytesNow ?? 0 }
+        for shard in 0..<shards { bytes &+= counts(cache, shard: shard)?.pointee.currentValueBytes ?? 0 }
         return bytes
     }
 
     func evictions(_ cache: UInt16) -> Int {
-        (0..<shards).reduce(0) { $0 &+ (counts(cache, shard: $1)?.pointee.evictionsNow ?? 0) }
+        (0..<shards).reduce(0) { $0 &+ (counts(cache, shard: $1)?.pointee.currentEvictions ?? 0) }
     }
 
     func usage(_ cache: UInt16) -> CacheUsage {
@@ -153,7 +153,7 @@ struct CacheTable: ~Copyable {
                 pages[number / Self.perPage].store(makePage(), ordering: .releasing)
             }
             names.list.append(name)
-            names.floorOrigins.append(0)
+            names.watermarkOrigins.append(0)
             names.indices[name] = UInt16(number)
             return .index(UInt16(number))
         }
@@ -175,34 +175,34 @@ struct CacheTable: ~Copyable {
     // MARK: Watermarks
 
     /// Raises a cache's watermark. Returns `false` if it was already as high, or if the cache is unknown.
-    func raiseFloor(_ cache: UInt16, to stamp: Stamp) -> Bool {
+    func raiseWatermark(_ cache: UInt16, to stamp: Stamp) -> Bool {
         names.withLock { names in
             guard Int(cache) < names.list.count, let cell = cell(cache) else { return false }
-            let clock = cell.pointee.floorClock.load(ordering: .relaxed)
-            guard stamp > Stamp(clock: clock, origin: names.floorOrigins[Int(cache)]) else { return false }
-            names.floorOrigins[Int(cache)] = stamp.origin
-            cell.pointee.floorClock.store(stamp.clock, ordering: .releasing)
+            let clock = cell.pointee.watermarkClock.load(ordering: .relaxed)
+            guard stamp > Stamp(clock: clock, origin: names.watermarkOrigins[Int(cache)]) else { return false }
+            names.watermarkOrigins[Int(cache)] = stamp.origin
+            cell.pointee.watermarkClock.store(stamp.clock, ordering: .releasing)
             return true
         }
     }
 
     /// Resets the watermarks of all caches. Call this only while no slot is held.
-    func forgetFloors() {
+    func resetWatermarks() {
         names.withLock { names in
             for cache in names.list.indices {
-                names.floorOrigins[cache] = 0
-                cell(UInt16(cache))?.pointee.floorClock.store(0, ordering: .releasing)
+                names.watermarkOrigins[cache] = 0
+                cell(UInt16(cache))?.pointee.watermarkClock.store(0, ordering: .releasing)
             }
         }
     }
 
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was.
-    func floor(_ cache: UInt16) -> Stamp {
+    func watermark(_ cache: UInt16) -> Stamp {
         guard let cell = cell(cache) else { return .zero }
-        if cell.pointee.floorClock.load(ordering: .acquiring) == 0 { return .zero }  // No real stamp has a clock of zero.
+        if cell.pointee.watermarkClock.load(ordering: .acquiring) == 0 { return .zero }  // No real stamp has a clock of zero.
         return names.withLock { names in
-            guard Int(cache) < names.floorOrigins.count else { return .zero }
-            return Stamp(clock: cell.pointee.floorClock.load(ordering: .relaxed), origin: names.floorOrigins[Int(cache)])
+            guard Int(cache) < names.watermarkOrigins.count else { return .zero }
+            return Stamp(clock: cell.pointee.watermarkClock.load(ordering: .relaxed), origin: names.watermarkOrigins[Int(cache)])
         }
     }
 
@@ -210,8 +210,8 @@ struct CacheTable: ~Copyable {
     @inline(__always)
     func isCleared(_ cache: UInt16, clock: UInt64, origin: UInt32) -> Bool {
         guard let cell = cell(cache) else { return false }
-        let floorClock = cell.pointee.floorClock.load(ordering: .acquiring)
+        let floorClock = cell.pointee.watermarkClock.load(ordering: .acquiring)
         if clock > floorClock { return false }
-        return clock < floorClock || Stamp(clock: clock, origin: origin) <= floor(cache)
+        return clock < floorClock || Stamp(clock: clock, origin: origin) <= watermark(cache)
     }
 }

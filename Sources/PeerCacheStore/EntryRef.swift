@@ -40,42 +40,42 @@ struct EntryRef {
     }
 
     var hash: UInt32 {
-        @inline(__always) get { Words.load32(address) }
+        @inline(__always) get { RelaxedAtomics.load32(address) }
     }
     var chunk: UInt32 {
-        @inline(__always) get { Words.load32(address + 4) }
-        nonmutating set { Words.store32(address + 4, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 4) }
+        nonmutating set { RelaxedAtomics.store32(address + 4, newValue) }
     }
     /// The combined length of the tags and the value.
     var contentBytes: UInt32 {
-        @inline(__always) get { Words.load32(address + 8) & Self.contentBytesMax }
+        @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.contentBytesMax }
     }
     static let contentBytesMax: UInt32 = 1 << 27 - 1
     /// The number of tags, including padding. The count is encoded in the upper bits of the length field. A tagged value therefore looks
     /// too long to lock-free readers, and they take the lock.
     var tagCount: UInt8 {
-        @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: Words.load32(address + 8) &>> 27 & 15)) }
+        @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: RelaxedAtomics.load32(address + 8) &>> 27 & 15)) }
     }
     /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value. The flag is the
     /// top bit of the length field, so lock-free readers take the lock for these entries too.
     var isAbsence: Bool {
-        @inline(__always) get { Words.load32(address + 8) & Self.absence != 0 }
+        @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.absence != 0 }
     }
     /// The length field of an entry that records an absent value.
     static let absence: UInt32 = 1 << 31
     var expiry: UInt32 {
-        @inline(__always) get { Words.load32(address + 12) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 12) }
     }
     var clock: UInt64 {
-        @inline(__always) get { Words.load(address + 16) }
+        @inline(__always) get { RelaxedAtomics.load(address + 16) }
     }
     var origin: UInt32 {
-        @inline(__always) get { Words.load32(address + 24) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 24) }
     }
     /// The cache index, state and era, packed into one word.
     private var tail: UInt32 {
-        @inline(__always) get { Words.load32(address + 28) }
-        nonmutating set { Words.store32(address + 28, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 28) }
+        nonmutating set { RelaxedAtomics.store32(address + 28, newValue) }
     }
     var cache: UInt16 {
         @inline(__always) get { UInt16(truncatingIfNeeded: tail) }
@@ -90,32 +90,32 @@ struct EntryRef {
     }
 
     var newer: UInt32 {
-        @inline(__always) get { Words.load32(address + 32) }
-        nonmutating set { Words.store32(address + 32, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 32) }
+        nonmutating set { RelaxedAtomics.store32(address + 32, newValue) }
     }
     var older: UInt32 {
-        @inline(__always) get { Words.load32(address + 36) }
-        nonmutating set { Words.store32(address + 36, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 36) }
+        nonmutating set { RelaxedAtomics.store32(address + 36, newValue) }
     }
     var timerNext: UInt32 {
-        @inline(__always) get { Words.load32(address + 40) }
-        nonmutating set { Words.store32(address + 40, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 40) }
+        nonmutating set { RelaxedAtomics.store32(address + 40, newValue) }
     }
-    var timerBack: UInt32 {
-        @inline(__always) get { Words.load32(address + 44) }
-        nonmutating set { Words.store32(address + 44, newValue) }
+    var timerPrevious: UInt32 {
+        @inline(__always) get { RelaxedAtomics.load32(address + 44) }
+        nonmutating set { RelaxedAtomics.store32(address + 44, newValue) }
     }
 
     /// Writes all fields that lock-free readers read. `length` is encoded as in ``WriteRequest/length``.
     @inline(__always)
     func publish(hash: UInt32, chunk: UInt32, length: UInt32, expiry: UInt32, stamp: Stamp, cache: UInt16, state: State, era: UInt8) {
-        Words.store32(address, hash)
-        Words.store32(address + 4, chunk)
-        Words.store32(address + 8, length)
-        Words.store32(address + 12, expiry)
-        Words.store(address + 16, stamp.clock)
-        Words.store32(address + 24, stamp.origin)
-        Words.store32(address + 28, UInt32(cache) | UInt32(state.bits) << 16 | UInt32(era) << 24)
+        RelaxedAtomics.store32(address, hash)
+        RelaxedAtomics.store32(address + 4, chunk)
+        RelaxedAtomics.store32(address + 8, length)
+        RelaxedAtomics.store32(address + 12, expiry)
+        RelaxedAtomics.store(address + 16, stamp.clock)
+        RelaxedAtomics.store32(address + 24, stamp.origin)
+        RelaxedAtomics.store32(address + 28, UInt32(cache) | UInt32(state.bits) << 16 | UInt32(era) << 24)
     }
 
     var stamp: Stamp { Stamp(clock: clock, origin: origin) }
@@ -133,17 +133,17 @@ struct EntryRef {
     }
 
     /// The bytes charged for an entry's header and its share of the index, without its chunks.
-    static let ownCharge = 56
+    static let headerCharge = 56
 
     /// Returns the bytes charged for the entry, including its chunks. `base` is the base address of the arena.
     @inline(__always)
     func charge(_ base: UnsafeMutableRawPointer) -> Int {
         let keyBytes = Int((base + Int(chunk) &* 8).load(as: UInt16.self))
-        return Self.ownCharge &+ ChunkLayout(keyBytes: keyBytes, contentBytes: Int(contentBytes)).charge
+        return Self.headerCharge &+ ChunkLayout(keyBytes: keyBytes, contentBytes: Int(contentBytes)).charge
     }
 
     @inline(__always)
-    func isDead(at now: Tick) -> Bool { state.expires && now.isAtOrAfter(Tick(expiry)) }
+    func isExpired(at now: Tick) -> Bool { state.expires && now.isAtOrAfter(Tick(expiry)) }
 }
 
 /// Resolves entry handles to addresses in the arena, for the index, the timer wheel and the eviction policies.
@@ -163,15 +163,15 @@ package enum Lifetime {
     /// Returns the stamp's time plus `ttl`, rounded down to a tick so that all replicas agree, plus the stale window. The result is at most
     /// ``ticksMax`` after `now`, and no input can overflow. Returns `nil` if the entry has already expired, which is always the case if
     /// `ttl` is not positive and there is no stale window.
-    package static func expiry(of stamp: Stamp, ttl: Duration, afterlife: UInt32 = 0, now: Tick) -> Tick? {
-        guard ttl > .zero || afterlife > 0 else { return nil }
+    package static func expiry(of stamp: Stamp, ttl: Duration, staleWindow: UInt32 = 0, now: Tick) -> Tick? {
+        guard ttl > .zero || staleWindow > 0 else { return nil }
         let (seconds, attoseconds) = ttl.components
         let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1000)
         let (milliseconds, overflowed) = scaled.addingReportingOverflow(attoseconds / 1_000_000_000_000_000)
         let lifetime = overflow || overflowed ? UInt64(Int64.max) : UInt64(max(0, milliseconds))
         // The sum of a 48-bit and a 63-bit number fits in 64 bits. After the shift it fits in 58, so the next line cannot overflow.
         let ticks = Int64((stamp.milliseconds + lifetime) >> 6) - Int64(stamp.milliseconds >> 6)
-        let left = Int64(now.distance(to: Tick(milliseconds: stamp.milliseconds))) + ticks + Int64(afterlife)
+        let left = Int64(now.distance(to: Tick(milliseconds: stamp.milliseconds))) + ticks + Int64(staleWindow)
         guard left > 0 else { return nil }
         return Tick(now.value &+ UInt32(min(left, ticksMax)))
     }

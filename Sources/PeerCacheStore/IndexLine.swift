@@ -1,7 +1,7 @@
 /// One cache line of the index, with twelve positions for entries. All its words are accessed atomically, because readers take no lock.
 struct IndexLine {
     static let bytes = 64
-    static let places = 12
+    static let capacity = 12
     private static let all: UInt32 = 0xFFF
     private static let ones: UInt64 = 0x0101_0101_0101_0101
 
@@ -11,8 +11,8 @@ struct IndexLine {
     let address: UnsafeMutableRawPointer
 
     private var tail: UInt32 {
-        @inline(__always) get { Words.load32(address + 12) }
-        nonmutating set { Words.store32(address + 12, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + 12) }
+        nonmutating set { RelaxedAtomics.store32(address + 12, newValue) }
     }
     var occupied: UInt32 {
         @inline(__always) get { tail & 0xFFFF }
@@ -25,9 +25,9 @@ struct IndexLine {
     var count: Int { occupied.nonzeroBitCount }
 
     @inline(__always)
-    func handle(_ position: Int) -> UInt32 { Words.load32(address + 16 + position &* 4) }
+    func handle(_ position: Int) -> UInt32 { RelaxedAtomics.load32(address + 16 + position &* 4) }
 
-    func setHandle(_ position: Int, _ handle: UInt32) { Words.store32(address + 16 + position &* 4, handle) }
+    func setHandle(_ position: Int, _ handle: UInt32) { RelaxedAtomics.store32(address + 16 + position &* 4, handle) }
 
     /// Sets the top bit of exactly those bytes that are zero in `word`.
     @inline(__always)
@@ -38,16 +38,16 @@ struct IndexLine {
 
     /// Packs the top bits of the eight bytes into one byte.
     @inline(__always)
-    private static func gather(_ tops: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: ((tops &>> 7) &* 0x0102_0408_1020_4080) &>> 56) }
+    private static func packTopBits(_ tops: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: ((tops &>> 7) &* 0x0102_0408_1020_4080) &>> 56) }
 
     /// Returns a bit mask of the occupied positions that have this tag, and the line's overflow count.
     @inline(__always)
     func matches(_ tag: UInt8) -> (places: UInt32, overflow: UInt32) {
         let pattern = UInt64(tag) &* Self.ones
-        let first = Words.load(address)
-        let second = Words.load(address + 8)
-        let low = Self.gather(Self.zeros(first ^ pattern))
-        let high = Self.gather(Self.zeros(second ^ pattern)) & 0xF
+        let first = RelaxedAtomics.load(address)
+        let second = RelaxedAtomics.load(address + 8)
+        let low = Self.packTopBits(Self.zeros(first ^ pattern))
+        let high = Self.packTopBits(Self.zeros(second ^ pattern)) & 0xF
         let occupied = UInt32(truncatingIfNeeded: second &>> 32) & Self.all
         return ((low | high &<< 8) & occupied, UInt32(truncatingIfNeeded: second &>> 48))
     }
@@ -61,7 +61,7 @@ struct IndexLine {
         setHandle(position, handle)
         let word = address + position & ~3
         let shift = UInt32(position & 3) &* 8
-        Words.store32(word, Words.load32(word) & ~(0xFF &<< shift) | UInt32(tag) &<< shift)
+        RelaxedAtomics.store32(word, RelaxedAtomics.load32(word) & ~(0xFF &<< shift) | UInt32(tag) &<< shift)
         occupied |= 1 &<< UInt32(position)
         return true
     }

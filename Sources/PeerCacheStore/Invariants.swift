@@ -20,7 +20,7 @@ extension ByteStore {
             for (cache, more) in recount.usage { usage[cache, default: CacheUsage()].add(more) }
         }
         if usedPages + pages.free != pages.counted { return "\(usedPages) pages in shards, \(pages.free) free, \(pages.counted) in total" }
-        let counted = shared.budget.pointee.counted
+        let counted = shared.budget.pointee.usedBytes
         let tagBytes = tagLog.charge
         let recounted = fixedBytes + shared.caches.pointee.charge + pages.counted * Arena.pageCharge + orderBytes + tagBytes
         if counted != recounted { return "counted \(counted) bytes, recounted \(recounted)" }
@@ -145,7 +145,7 @@ extension Slab {
                 var (page, back) = (head, UInt32(0))
                 while page != 0 {
                     let record = record(page).pointee
-                    if record.back != back || Int(record.sizeClass) != number || record.isClosed {
+                    if record.previous != back || Int(record.sizeClass) != number || record.isClosed {
                         return "page \(page) is in the wrong list"
                     }
                     if (record.used == state.perPage) != isFull || record.used == 0 { return "page \(page) has \(record.used) items" }

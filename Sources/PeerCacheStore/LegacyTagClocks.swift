@@ -2,7 +2,7 @@ internal import PeerCacheCore
 internal import Synchronization
 
 /// One clock of the ``LegacyTagClocks``, in the form in which responses to takeover and seal requests carry it.
-package struct TagRemoval: Hashable, Sendable {
+package struct LegacyTagRemoval: Hashable, Sendable {
     /// The clock's position in the filter, which is less than ``LegacyTagClocks/count``.
     package var place: UInt16
     package var clock: UInt64
@@ -24,7 +24,7 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
     static let count = 16_384
     private static let placesOfTag = 4
 
-    static let charge = AllocatorClass.charge(count * MemoryLayout<Atomic<UInt64>>.stride)
+    static let charge = MallocSize.charge(count * MemoryLayout<Atomic<UInt64>>.stride)
 
     /// The table is allocated on the first removal.
     private let table = Atomic<UnsafeMutableRawPointer?>(nil)
@@ -62,7 +62,7 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
         Self.forEachPlace(of: tag) { clocks[$0].max(clock, ordering: .acquiringAndReleasing) }
     }
 
-    func raise(_ removal: TagRemoval) {
+    func raise(_ removal: LegacyTagRemoval) {
         guard Int(removal.place) < Self.count else { return }
         makeClocks()[Int(removal.place)].max(removal.clock, ordering: .acquiringAndReleasing)
     }
@@ -75,11 +75,11 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
         return isRemoved
     }
 
-    var removals: [TagRemoval] {
+    var removals: [LegacyTagRemoval] {
         guard let clocks else { return [] }
         return (0..<Self.count).compactMap { position in
             let clock = clocks[position].load(ordering: .acquiring)
-            return clock == 0 ? nil : TagRemoval(place: UInt16(position), clock: clock)
+            return clock == 0 ? nil : LegacyTagRemoval(place: UInt16(position), clock: clock)
         }
     }
 
@@ -92,13 +92,13 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
 
 extension ByteStore {
     /// Applies a legacy removal to all caches. It is for removals whose cache is unknown.
-    package func removeTag(_ hash: UInt32, through clock: UInt64) { changeLegacyClocks { $0.raise(hash, to: clock) } }
+    package func removeLegacyTag(_ hash: UInt32, through clock: UInt64) { changeLegacyClocks { $0.raise(hash, to: clock) } }
 
     /// The legacy removals that this store knows, for responses to takeover and seal requests.
-    package var tagRemovals: [TagRemoval] { tagLog.legacy.removals }
+    package var legacyTagRemovals: [LegacyTagRemoval] { tagLog.legacy.removals }
 
     /// Applies the legacy removals from a response to a takeover or seal request.
-    package func take(_ removals: [TagRemoval]) {
+    package func applyLegacyTagRemovals(_ removals: [LegacyTagRemoval]) {
         let valid = removals.filter { Int($0.place) < LegacyTagClocks.count }
         if !valid.isEmpty { changeLegacyClocks { clocks in for removal in valid { clocks.raise(removal) } } }
     }

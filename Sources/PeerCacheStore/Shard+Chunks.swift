@@ -33,7 +33,7 @@ extension Shard {
         let key = key(entry)
         var part = UnsafeRawPointer(key.baseAddress.unsafelyUnwrapped + key.count)
         var (position, length) = (0, layout(entry).firstPart)
-        var next = Words.load32(slab.address(entry.chunk) + 4)
+        var next = RelaxedAtomics.load32(slab.address(entry.chunk) + 4)
         while position < range.upperBound {
             let overlap = range.clamped(to: position..<min(position + length, Int(entry.contentBytes)))
             if !overlap.isEmpty {
@@ -44,7 +44,7 @@ extension Shard {
             guard next != 0 else { break }
             part = UnsafeRawPointer(slab.address(next) + ChunkLayout.pieceHeader)
             length = ChunkLayout.piecePart
-            next = Words.load32(slab.address(next))
+            next = RelaxedAtomics.load32(slab.address(next))
         }
     }
 
@@ -56,7 +56,7 @@ extension Shard {
             while pending.pieceCount < layout.pieces {
                 let piece = slab.allocate(pending.pieceCount == 0 ? layout.lastClass : SizeClass.chunk(SizeClass.chunkMax))
                 guard piece != 0 else { return false }
-                Words.store(slab.address(piece), UInt64(pending.pieces))
+                RelaxedAtomics.store(slab.address(piece), UInt64(pending.pieces))
                 pending.pieces = piece
                 pending.pieceCount += 1
             }
@@ -69,7 +69,7 @@ extension Shard {
         if pending.entry != 0 { return true }
         let item = slab.allocate(SizeClass.entry)
         guard item != 0 else { return false }
-        Words.store(slab.address(item), 0)  // A chunk of zero marks the entry as free, whatever the memory contained before.
+        RelaxedAtomics.store(slab.address(item), 0)  // A chunk of zero marks the entry as free, whatever the memory contained before.
         pending.entry = item >> 1
         return true
     }
@@ -99,7 +99,7 @@ extension Shard {
 
     private func fillChain(_ pending: PendingWrite, _ request: WriteRequest, _ layout: ChunkLayout) {
         let chunk = slab.address(pending.chunk)
-        Words.store(chunk, UInt64(request.key.count) | UInt64(pending.pieces) << 32)
+        RelaxedAtomics.store(chunk, UInt64(request.key.count) | UInt64(pending.pieces) << 32)
         var writer = WordWriter(chunk + ChunkLayout.chainHeader, head: 0, headBytes: 0)
         writer.append(request.key)
         writer.append(request.tags)
@@ -108,7 +108,7 @@ extension Shard {
         writer.finish()
         var (position, piece) = (firstPart, pending.pieces)
         while position < request.value.count, piece != 0 {
-            let next = Words.load32(slab.address(piece))
+            let next = RelaxedAtomics.load32(slab.address(piece))
             let end = min(position + ChunkLayout.piecePart, request.value.count)
             var writer = WordWriter(slab.address(piece), head: UInt64(next), headBytes: ChunkLayout.pieceHeader)
             writer.append(UnsafeRawBufferPointer(rebasing: request.value[position..<end]))
@@ -120,14 +120,14 @@ extension Shard {
     /// Frees the chunks of an entry. They must no longer be reachable from the index.
     @inline(__always)
     mutating func freeChunks(_ chunk: UInt32, isChain: Bool) {
-        if isChain { freePieces(Words.load32(slab.address(chunk) + 4)) }
+        if isChain { freePieces(RelaxedAtomics.load32(slab.address(chunk) + 4)) }
         slab.free(chunk)
     }
 
     private mutating func freePieces(_ first: UInt32) {
         var piece = first
         while piece != 0 {
-            let next = Words.load32(slab.address(piece))
+            let next = RelaxedAtomics.load32(slab.address(piece))
             slab.free(piece)
             piece = next
         }

@@ -39,7 +39,7 @@ extension Shard {
     private mutating func dropUnreadable(_ handles: UnsafeMutableBufferPointer<UInt32>, now: Tick) -> Int {
         var kept = 0
         for handle in handles {
-            let hasExpired = entries[handle].isDead(at: now)
+            let hasExpired = entries[handle].isExpired(at: now)
             if hasExpired || isCleared(entries[handle]) {
                 drop(handle, hasExpired ? .expired : .cleared)
             } else {

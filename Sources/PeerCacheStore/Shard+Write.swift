@@ -29,17 +29,17 @@ extension Shard {
         _ request: WriteRequest, stamp: Stamp?, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool,
         mint: (Stamp) -> Stamp?
     ) -> WriteStep {
-        guard slots.isHeld(request.id.slot.index) else { return .done(.notHolder, .zero) }
+        guard slots.isHeld(request.id.slot.index) else { return .done(.notReplica, .zero) }
         now = request.now
-        if wheel.isBehind(request.now) { _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, looksMax: 64) }
+        if wheel.isBehind(request.now) { _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, scanMax: 64) }
         var found = findUncleared(request)
-        if let stamp, let rejected = refusal(request, stamp, found, isMinted: false) { return .done(rejected, stamp) }
+        if let stamp, let rejected = rejection(request, stamp, found, isMinted: false) { return .done(rejected, stamp) }
 
         let isTooLarge =
             request.key.count > WriteRequest.keyBytesMax || request.contentBytes > shared.budget.pointee.valueBytesMax
             || !makeQuotaRoom(request, sparing: found)
         var hasRoom = false
-        if !isTooLarge, !isDeadWhateverTheStamp(request) {
+        if !isTooLarge, !isExpiredForAnyStamp(request) {
             switch makeRoom(request, &found, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor) {
             case .ready, .progress: hasRoom = true
             case .none: break
@@ -47,8 +47,8 @@ extension Shard {
             }
         }
 
-        guard let final = stamp ?? mint(guardStamp(request, found)) else { return .done(.refused, .zero) }
-        if stamp == nil, let rejected = refusal(request, final, found, isMinted: true) { return .done(rejected, final) }
+        guard let final = stamp ?? mint(guardStamp(request, found)) else { return .done(.aborted, .zero) }
+        if stamp == nil, let rejected = rejection(request, final, found, isMinted: true) { return .done(rejected, final) }
         // An unversioned tombstone would lose to every version. Discard it instead, so that the watermark rejects all earlier writes.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
             lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, final)
@@ -57,9 +57,9 @@ extension Shard {
         if !request.tags.isEmpty, mustDiscardForRemovedTag(request, final) {
             // The write counts as stored and then removed with its tag.
             _ = discard(request, final.successor, found)
-            return .done(request.isExplicit ? .stored : .forgotten, final)
+            return .done(request.isExplicit ? .stored : .discarded, final)
         }
-        let lifetime = request.life(final)
+        let lifetime = request.expiry(final)
         guard hasRoom, !isDead(lifetime) else { return discard(request, final, found) }
         store(request, final, lifetime, found, &pending)
         publishAge()
@@ -82,8 +82,8 @@ extension Shard {
     }
 
     /// Returns the result of a write that must not be stored, or `nil` if its source version and stamp allow it to proceed.
-    private mutating func refusal(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> WriteResult? {
-        switch judge(request, stamp, found, isMinted: isMinted) {
+    private mutating func rejection(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> WriteResult? {
+        switch compareVersions(request, stamp, found, isMinted: isMinted) {
         case .older: return .superseded
         case .newer: return nil
         case nil: break
@@ -91,16 +91,16 @@ extension Shard {
         let latest = guardStamp(request, found)
         if stamp > latest { return nil }
         if found != 0 { return stamp == latest ? .stored : .superseded }
-        return .forgotten
+        return .discarded
     }
 
-    private func isDead(_ lifetime: WriteRequest.Life) -> Bool { if case .dead = lifetime { true } else { false } }
+    private func isDead(_ lifetime: WriteRequest.Expiry) -> Bool { if case .expired = lifetime { true } else { false } }
 
-    private func isDeadWhateverTheStamp(_ request: WriteRequest) -> Bool {
+    private func isExpiredForAnyStamp(_ request: WriteRequest) -> Bool {
         switch request.content {
         case .value(_, let ttl, _): ttl.map { $0 <= .zero && request.afterlife == 0 } ?? false
         case .absence(let ttl): ttl <= .zero
-        case .tombstone: isDead(request.life(.zero))
+        case .tombstone: isDead(request.expiry(.zero))
         }
     }
 
@@ -109,7 +109,7 @@ extension Shard {
         if found != 0 { drop(found, .discarded) }
         raiseFloor(hash: request.hash, to: stamp, of: request.id.cache.value)
         publishAge()
-        return .done(.forgotten, stamp)
+        return .done(.discarded, stamp)
     }
 
     // MARK: Storing
@@ -117,7 +117,7 @@ extension Shard {
     /// Writes the entry into the pending memory and publishes it. The index must have room for it.
     @inline(__always)
     private mutating func store(
-        _ request: WriteRequest, _ stamp: Stamp, _ lifetime: WriteRequest.Life, _ found: UInt32, _ pending: inout PendingWrite
+        _ request: WriteRequest, _ stamp: Stamp, _ lifetime: WriteRequest.Expiry, _ found: UInt32, _ pending: inout PendingWrite
     ) {
         fill(pending, request)
         let handle = found == 0 ? pending.entry : found
@@ -129,8 +129,8 @@ extension Shard {
             let state = entry.state
             (old, wasChain) = (entry.chunk, state.isChain)
             if state.expires { wheel.remove(handle, entries) }
-            if !request.isTombstone, let removalCause = fateOfUnreadable(entry, now: request.now.later(by: request.afterlife)) {
-                order.fates.insert(request.hash, removalCause, now: request.now)
+            if !request.isTombstone, let removalCause = causeIfUnreadable(entry, now: request.now.later(by: request.afterlife)) {
+                order.removalCauses.insert(request.hash, removalCause, now: request.now)
             }
             if state.isTombstone {
                 tombstones.remove(handle, entries)
@@ -145,7 +145,7 @@ extension Shard {
         let state = EntryRef.State(
             isTombstone: request.isTombstone, isChain: request.layout.isChain, expires: expiry != nil, policy: replaced?.state.bits ?? 0)
         let (hash, chunk, isNew) = (request.hash, pending.chunk, found == 0)
-        gate.change {
+        seqLock.write {
             entry.publish(
                 hash: hash, chunk: chunk, length: request.length, expiry: expiry?.value ?? 0, stamp: stamp,
                 cache: request.id.cache.value, state: state, era: replaced?.era ?? 0)
@@ -160,7 +160,7 @@ extension Shard {
         if isNew { pending.entry = 0 }
         if old != 0 { freeChunks(old, isChain: wasChain) }
         account(entry, sign: 1)
-        noteSample(of: request, entry, expiry)
+        recordSample(of: request, entry, expiry)
         if let expiry { wheel.insert(handle, expiry: expiry, entries) }
         if request.isTombstone {
             tombstones.pushFront(handle, entries)
@@ -168,7 +168,7 @@ extension Shard {
             order.replaced(handle, costBefore: replaced.cost, explicit: request.isExplicit, entries)
         } else {
             order.inserted(handle, explicit: request.isExplicit, count: counts.entries, now: request.now, entries)
-            if order.isResizeDue { order.resizeUnlessRefused(CountedMemory(shared)) }
+            if order.isResizeDue { order.resizeUnlessRefused(BudgetedMemory(shared)) }
         }
     }
 }

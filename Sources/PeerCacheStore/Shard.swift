@@ -2,30 +2,30 @@ internal import PeerCacheCore
 internal import Synchronization
 
 /// Stores the entries of a range of slots. It is protected by its lock in ``ByteStore/cells``, and lock-free readers validate their reads
-/// with ``gate`` (`ByteStore+Read.swift`).
+/// with ``seqLock`` (`ByteStore+Read.swift`).
 ///
 /// A shard never calls another shard. The shared state (arena, budget, caches and ages) is either atomic or has a lock that is always taken
 /// last, so shards cannot deadlock.
 struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only under its lock, or atomically.
     let number: Int
     let shared: StoreShared
-    let gate: Gate
+    let seqLock: SeqLock
     let entries: EntryMemory
     let index: ShardIndex
     var slab: Slab
-    var order: ValueOrder
+    var order: EvictionOrder
     /// The tombstones in write order. The oldest are dropped first.
     var tombstones = PolicyList(queue: 0)
     var wheel: TimerWheel
     var slots: SlotTable
-    var entering = EnteringFloors()
+    var transferWatermarks = TransferWatermarks()
     var watermarks = CacheWatermarks()
     /// The stamp of each versioned cache's latest removal without a version. It is used only for lookups.
     var lastInvalidation: [UInt16: Stamp] = [:]
     var counts = ShardCounts()
     /// The last shard that was checked for older values to evict.
-    var donorHand = 0
-    /// The hash at which ``dropCleared(looksMax:bytesMax:)`` resumes.
+    var donorCursor = 0
+    /// The hash at which ``dropCleared(scanMax:bytesMax:)`` resumes.
     var clearingHash: UInt64 = 0
     /// The time of the last write or expiry pass.
     var now = Tick(0)
@@ -50,12 +50,12 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// Returns whether an entry is a value that has neither expired nor been cleared.
     @inline(__always)
     func isReadable(_ entry: EntryRef, now: Tick) -> Bool {
-        !entry.state.isTombstone && !entry.isAbsence && !entry.isDead(at: now) && !isCleared(entry)
+        !entry.state.isTombstone && !entry.isAbsence && !entry.isExpired(at: now) && !isCleared(entry)
     }
 
     /// Returns a key's entry and counts a use, unless the entry is a tombstone, records an absent value, has expired or was cleared.
     @inline(__always)
-    mutating func use(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
+    mutating func findAndRecordHit(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
         let handle = find(id, key)
         guard handle != 0 else { return nil }
         let entry = entries[handle]
@@ -71,10 +71,12 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Returns the latest known stamp of a key that has no entry.
-    func floor(_ id: KeyID) -> Stamp { max(entering.floor(id) ?? settledFloor(id), shared.caches.pointee.floor(id.cache.value)) }
+    func floor(_ id: KeyID) -> Stamp {
+        max(transferWatermarks.floor(id) ?? settledWatermark(id), shared.caches.pointee.watermark(id.cache.value))
+    }
 
     /// The eviction watermark that applies to a key unless its slot is being transferred.
-    func settledFloor(_ id: KeyID) -> Stamp {
+    func settledWatermark(_ id: KeyID) -> Stamp {
         let bucketWatermark = slots.floor(id.bucket)
         return min(bucketWatermark, watermarks[id.cache.value] ?? bucketWatermark)
     }
@@ -83,7 +85,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     mutating func raiseFloor(hash: UInt32, to stamp: Stamp, of cache: UInt16) {
         slots.raiseFloor(BucketIndex(hash: UInt64(hash) << 32), to: stamp)
         watermarks.raise(cache, to: stamp)
-        entering.raise(hash: hash, of: cache, to: stamp)
+        transferWatermarks.raise(hash: hash, of: cache, to: stamp)
     }
 
     // MARK: Removing entries
@@ -98,7 +100,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         // This must match what ``guardStamp(_:_:)`` returned while the entry existed.
         let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
         raiseFloor(hash: entry.hash, to: droppedStamp, of: entry.cache)
-        if let removalCause = fate(of: entry, reason) { order.fates.insert(entry.hash, removalCause, now: now) }
+        if let removalCause = cause(of: entry, reason) { order.removalCauses.insert(entry.hash, removalCause, now: now) }
         switch reason {
         case .evicted:
             counts.evictions += 1
@@ -119,10 +121,10 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         if isInWheel { wheel.remove(handle, entries) }
         if state.isTombstone { tombstones.remove(handle, entries) } else { order.removed(handle, entries) }
         var isSparse = false
-        gate.change { isSparse = index.remove(hash, handle) }
+        seqLock.write { isSparse = index.remove(hash, handle) }
         freeChunks(chunk, isChain: state.isChain)
         freeEntry(handle)
-        if isSparse { index.shrink(hash, &slab, gate) }
+        if isSparse { index.shrink(hash, &slab, seqLock) }
     }
 
     /// Adds an entry to the usage counters if `sign` is 1, or subtracts it if `sign` is -1.
@@ -159,13 +161,13 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
                 for handle in handles where shouldRemove(entries[handle].cache) { remove(handle, isInWheel: entries[handle].state.expires) }
             }
         }
-        entering.end(slot, where: shouldRemove)
+        transferWatermarks.end(slot, where: shouldRemove)
         publishAge()
     }
 
     /// Returns whether a slot has neither entries nor watermarks, in O(entries in its first index blocks).
     func isBlank(_ slot: Int) -> Bool {
-        guard slots.hasNoFloor(slot) else { return false }
+        guard slots.hasNoWatermark(slot) else { return false }
         var cursor: UInt32? = UInt32(slot) << 18, isEmpty = true
         while isEmpty, let start = cursor { cursor = index.withHandles(ofSlot: slot, from: start) { isEmpty = $0.isEmpty } }
         return isEmpty

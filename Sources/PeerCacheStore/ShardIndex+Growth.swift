@@ -7,7 +7,7 @@ extension ShardIndex {
 
     /// Makes room for one more entry with this hash, growing or splitting its block if necessary.
     /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the hash's lines.
-    func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: Gate) -> Room {
+    func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         if hasRoom(hash) { return .ready }
         // Growing blocks change their size class. Without compaction, the few that lag behind would pin a page in every class.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
@@ -23,25 +23,25 @@ extension ShardIndex {
         return .crowded
     }
 
-    private func begin(_ location: Place, _ slab: inout Slab, _ seqLock: Gate) -> Room {
+    private func begin(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         guard let block = allocate(lines: 2, &slab) else { return .noMemory }
         // Find the largest aligned range of empty words around the position.
         var (start, size) = (location.position, 1)
-        while location.owner != nil, size < location.count {
+        while location.parent != nil, size < location.count {
             let buddy = start ^ size
-            guard (buddy..<buddy + size).allSatisfy({ Words.load32(location.words + $0 * 4) == 0 }) else { break }
+            guard (buddy..<buddy + size).allSatisfy({ RelaxedAtomics.load32(location.words + $0 * 4) == 0 }) else { break }
             start &= ~size
             size *= 2
         }
-        seqLock.change { for position in start..<start + size { Words.store32(location.words + position * 4, block.bits) } }
+        seqLock.write { for position in start..<start + size { RelaxedAtomics.store32(location.words + position * 4, block.bits) } }
         return .ready
     }
 
-    private func grow(_ location: Place, _ slab: inout Slab, _ seqLock: Gate) -> Room {
+    private func grow(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let old = location.word
         return withHandles(in: old) { all in
             // If the probed lines are full but the block is half empty, the hashes collide, and more lines would not spread them.
-            if all.count * 2 < old.lines * IndexLine.places { return .crowded }
+            if all.count * 2 < old.lines * IndexLine.capacity { return .crowded }
             if old.lines < IndexWord.linesMax {
                 let (room, block) = build(all, linesMin: old.lines + 2, &slab)
                 if room == .ready {
@@ -75,21 +75,21 @@ extension ShardIndex {
         let block = IndexWord(item: item, lines: lines)
         for number in 0..<lines {
             let line = line(block, number)
-            Words.store(line.address, 0)
-            Words.store(line.address + 8, 0)
+            RelaxedAtomics.store(line.address, 0)
+            RelaxedAtomics.store(line.address + 8, 0)
         }
         return block
     }
 
-    private func replace(_ location: Place, by new: IndexWord, _ seqLock: Gate) {
+    private func replace(_ location: Location, by new: IndexWord, _ seqLock: SeqLock) {
         let run = location.run
-        seqLock.change { for position in run { Words.store32(location.words + position * 4, new.bits) } }
+        seqLock.write { for position in run { RelaxedAtomics.store32(location.words + position * 4, new.bits) } }
     }
 
     // MARK: Splitting
 
     private func split(
-        _ location: Place, _ old: IndexWord, _ handles: UnsafeMutableBufferPointer<UInt32>, _ slab: inout Slab, _ seqLock: Gate
+        _ location: Location, _ old: IndexWord, _ handles: UnsafeMutableBufferPointer<UInt32>, _ slab: inout Slab, _ seqLock: SeqLock
     ) -> Room {
         let run = location.run
         if run.count == 1 { return deepen(location, &slab, seqLock) }
@@ -108,8 +108,10 @@ extension ShardIndex {
             if !lower.block.isEmpty { slab.free(lower.block.item) }
             return upper.room
         }
-        seqLock.change {
-            for position in run { Words.store32(location.words + position * 4, position < middle ? lower.block.bits : upper.block.bits) }
+        seqLock.write {
+            for position in run {
+                RelaxedAtomics.store32(location.words + position * 4, position < middle ? lower.block.bits : upper.block.bits)
+            }
         }
         slab.free(old.item)
         return .ready
@@ -124,17 +126,17 @@ extension ShardIndex {
     private static func lines(for count: Int) -> Int { min(IndexWord.linesMax, max(2, (count + 19) / 20 * 2)) }
 
     /// Doubles the directory that contains `location`. If there is none, or it is at its maximum size, this adds a directory below it.
-    private func deepen(_ location: Place, _ slab: inout Slab, _ seqLock: Gate) -> Room {
+    private func deepen(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let depth = location.count.trailingZeroBitCount + 1
-        if let owner = location.owner, depth <= IndexWord.depthMax, location.shift > 0 {
-            let old = IndexWord(bits: Words.load32(owner))
+        if let owner = location.parent, depth <= IndexWord.depthMax, location.shift > 0 {
+            let old = IndexWord(bits: RelaxedAtomics.load32(owner))
             let item = slab.allocate(IndexWord.directoryClass(depth))
             guard item != 0 else { return .noMemory }
             let new = IndexWord(item: item, depth: depth)
             for position in 0..<1 << depth {
-                Words.store32(address(new.offset) + position * 4, Words.load32(location.words + position / 2 * 4))
+                RelaxedAtomics.store32(address(new.offset) + position * 4, RelaxedAtomics.load32(location.words + position / 2 * 4))
             }
-            seqLock.change { Words.store32(owner, new.bits) }
+            seqLock.write { RelaxedAtomics.store32(owner, new.bits) }
             slab.free(old.item)
             return .ready
         }
@@ -142,15 +144,15 @@ extension ShardIndex {
         let item = slab.allocate(IndexWord.directoryClass(IndexWord.depthMin))
         guard item != 0 else { return .noMemory }
         let new = IndexWord(item: item, depth: IndexWord.depthMin)
-        for position in 0..<1 << IndexWord.depthMin { Words.store32(address(new.offset) + position * 4, location.word.bits) }
-        seqLock.change { Words.store32(location.address, new.bits) }
+        for position in 0..<1 << IndexWord.depthMin { RelaxedAtomics.store32(address(new.offset) + position * 4, location.word.bits) }
+        seqLock.write { RelaxedAtomics.store32(location.address, new.bits) }
         return .ready
     }
 
     // MARK: Shrinking
 
     /// Shrinks a sparse block, or frees an empty one. It does nothing if there is no memory for the smaller block.
-    func shrink(_ hash: UInt32, _ slab: inout Slab, _ seqLock: Gate) {
+    func shrink(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) {
         let location = place(hash)
         let old = location.word
         guard !old.isEmpty else { return }
@@ -172,25 +174,25 @@ extension ShardIndex {
         }
     }
 
-    private func removeEmptyDirectory(_ hash: UInt32, _ slab: inout Slab, _ seqLock: Gate) {
-        while case let location = place(hash), let owner = location.owner {
-            guard (0..<location.count).allSatisfy({ Words.load32(location.words + $0 * 4) == 0 }) else { return }
-            let directory = IndexWord(bits: Words.load32(owner))
-            seqLock.change { Words.store32(owner, 0) }
+    private func removeEmptyDirectory(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) {
+        while case let location = place(hash), let owner = location.parent {
+            guard (0..<location.count).allSatisfy({ RelaxedAtomics.load32(location.words + $0 * 4) == 0 }) else { return }
+            let directory = IndexWord(bits: RelaxedAtomics.load32(owner))
+            seqLock.write { RelaxedAtomics.store32(owner, 0) }
             slab.free(directory.item)
         }
     }
 
     // MARK: Moving blocks out of closed pages
 
-    func leaveClosedPages(_ slab: inout Slab, _ seqLock: Gate) {
+    func leaveClosedPages(_ slab: inout Slab, _ seqLock: SeqLock) {
         var hash = hashes.lowerBound
         while hash < hashes.upperBound {
             let start = UInt32(truncatingIfNeeded: hash)
             forEachDirectory(from: start) { location in
                 guard let moved = move(location.word, &slab) else { return }
                 let old = location.word
-                seqLock.change { Words.store32(location.address, moved.bits) }
+                seqLock.write { RelaxedAtomics.store32(location.address, moved.bits) }
                 slab.free(old.item)
             }
             let location = place(start)
@@ -204,9 +206,9 @@ extension ShardIndex {
     }
 
     /// Calls `body` for each directory whose range of hashes starts exactly at `hash`.
-    func forEachDirectory(from hash: UInt32, _ body: (Place) -> Void) {
+    func forEachDirectory(from hash: UInt32, _ body: (Location) -> Void) {
         let first = Int(hash >> rootShift) - firstRoot
-        var location = Place(words: UnsafeMutableRawPointer(roots), owner: nil, count: rootCount, position: first, shift: rootShift)
+        var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
         while location.word.isDirectory {
             if UInt64(hash) & ((1 << UInt64(location.shift)) - 1) == 0 { body(location) }
             location = inside(location.word, location, hash)

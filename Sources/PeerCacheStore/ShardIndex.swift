@@ -33,11 +33,11 @@ struct ShardIndex {
     // MARK: Ranges and directories
 
     /// The location of a block's pointer, either in the roots or in a directory.
-    struct Place {
+    struct Location {
         /// The first word of the directory or of the roots.
         var words: UnsafeMutableRawPointer
         /// The address of the word that points to the directory, or `nil` for the roots.
-        var owner: UnsafeMutableRawPointer?
+        var parent: UnsafeMutableRawPointer?
         /// The number of words in the directory or in the roots.
         var count: Int
         var position: Int
@@ -45,36 +45,36 @@ struct ShardIndex {
         var shift: UInt32
 
         var address: UnsafeMutableRawPointer { words + position * 4 }
-        var word: IndexWord { IndexWord(bits: Words.load32(address)) }
+        var word: IndexWord { IndexWord(bits: RelaxedAtomics.load32(address)) }
 
         /// The positions that point to the same block as this one. Roots never share a block.
         var run: Range<Int> {
-            guard owner != nil else { return position..<position + 1 }
+            guard parent != nil else { return position..<position + 1 }
             let bits = word.bits
             var (first, end) = (position, position + 1)
-            while first > 0, Words.load32(words + (first - 1) * 4) == bits { first -= 1 }
-            while end < count, Words.load32(words + end * 4) == bits { end += 1 }
+            while first > 0, RelaxedAtomics.load32(words + (first - 1) * 4) == bits { first -= 1 }
+            while end < count, RelaxedAtomics.load32(words + end * 4) == bits { end += 1 }
             return first..<end
         }
     }
 
-    func place(_ hash: UInt32) -> Place {
+    func place(_ hash: UInt32) -> Location {
         let first = Int(hash &>> rootShift) &- firstRoot
-        var location = Place(words: UnsafeMutableRawPointer(roots), owner: nil, count: rootCount, position: first, shift: rootShift)
+        var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
         while case let word = location.word, word.isDirectory { location = inside(word, location, hash) }
         return location
     }
 
     /// Returns the location for a hash inside the directory that `location` points to.
-    func inside(_ directory: IndexWord, _ location: Place, _ hash: UInt32) -> Place {
+    func inside(_ directory: IndexWord, _ location: Location, _ hash: UInt32) -> Location {
         let shift = location.shift &- UInt32(directory.depth)
         let position = Int(hash &>> shift) & ((1 &<< directory.depth) &- 1)
-        return Place(
-            words: address(directory.offset), owner: location.address, count: 1 << directory.depth, position: position, shift: shift)
+        return Location(
+            words: address(directory.offset), parent: location.address, count: 1 << directory.depth, position: position, shift: shift)
     }
 
     /// Returns the first hash after the block, or the empty range, that contains `hash`.
-    func end(of location: Place, _ hash: UInt32) -> UInt64 {
+    func end(of location: Location, _ hash: UInt32) -> UInt64 {
         let run = location.run
         let distance = UInt64(run.upperBound - location.position) << UInt64(location.shift)
         return ((UInt64(hash) >> UInt64(location.shift)) << UInt64(location.shift)) + distance
@@ -86,12 +86,12 @@ struct ShardIndex {
 
     @inline(__always)
     func block(_ hash: UInt32) -> IndexWord {
-        var word = IndexWord(bits: Words.load32(UnsafeMutableRawPointer(roots + (Int(hash &>> rootShift) &- firstRoot))))
+        var word = IndexWord(bits: RelaxedAtomics.load32(UnsafeMutableRawPointer(roots + (Int(hash &>> rootShift) &- firstRoot))))
         var shift = rootShift
         while word.isDirectory {
             shift &-= UInt32(truncatingIfNeeded: word.depth)
             let position = Int(hash &>> shift) & ((1 &<< word.depth) &- 1)
-            word = IndexWord(bits: Words.load32(address(word.offset) + position &* 4))
+            word = IndexWord(bits: RelaxedAtomics.load32(address(word.offset) + position &* 4))
         }
         return word
     }
@@ -125,7 +125,7 @@ struct ShardIndex {
         guard !block.isEmpty else { return false }
         var number = Self.line(hash, block.lines)
         for _ in 0..<min(block.lines, Self.probeMax) {
-            if line(block, number).count < IndexLine.places { return true }
+            if line(block, number).count < IndexLine.capacity { return true }
             number = number + 1 == block.lines ? 0 : number + 1
         }
         return false
@@ -165,7 +165,7 @@ struct ShardIndex {
             line(block, passed).overflow -= 1
             passed = passed + 1 == block.lines ? 0 : passed + 1
         }
-        return line(block, number).count <= IndexLine.places / 4
+        return line(block, number).count <= IndexLine.capacity / 4
     }
 
     /// Updates the index after an entry has been relocated.
@@ -209,7 +209,7 @@ struct ShardIndex {
     func withHandles<Result>(
         in block: IndexWord, where isIncluded: (UInt32) -> Bool = { _ in true }, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result
     ) -> Result {
-        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
+        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.capacity) { handles in
             var count = 0
             forEach(in: block) { handle in
                 guard isIncluded(handle) else { return }

@@ -61,10 +61,10 @@ struct Slab: ~Copyable {
         let item: UInt32
         if record.pointee.free != PageRecord.none {
             item = page &<< 11 | UInt32(record.pointee.free)
-            record.pointee.free = UInt16(truncatingIfNeeded: Words.load(address(item)))
+            record.pointee.free = UInt16(truncatingIfNeeded: RelaxedAtomics.load(address(item)))
         } else {
-            item = page &<< 11 &+ UInt32(record.pointee.touched) &* UInt32(state.pointee.itemBytes) &>> 3
-            record.pointee.touched &+= 1
+            item = page &<< 11 &+ UInt32(record.pointee.highWaterMark) &* UInt32(state.pointee.itemBytes) &>> 3
+            record.pointee.highWaterMark &+= 1
         }
         record.pointee.used &+= 1
         state.pointee.freeCount &-= 1
@@ -94,7 +94,7 @@ struct Slab: ~Copyable {
         let page = page(of: item)
         let record = record(page)
         let state = classes + Int(record.pointee.sizeClass)
-        Words.store(address(item), UInt64(record.pointee.free))
+        RelaxedAtomics.store(address(item), UInt64(record.pointee.free))
         record.pointee.free = UInt16(truncatingIfNeeded: item & 2047)
         let wasFull = record.pointee.used == state.pointee.perPage
         record.pointee.used &-= 1
@@ -114,17 +114,17 @@ struct Slab: ~Copyable {
 
     private mutating func release(_ page: UInt32) {
         pageCount -= 1
-        arena.pointee.give(page)
+        arena.pointee.free(page)
     }
 
     // MARK: Compaction
 
     /// The number of pages that compaction could free.
-    var closablePages: Int { closablePages(0..<SizeClass.count) }
+    var reclaimablePages: Int { reclaimablePages(0..<SizeClass.count) }
     /// The number of index pages that compaction could free. They are cheap to compact, because there are few index blocks.
-    var closableIndexPages: Int { closablePages(Int(SizeClass.indexFirst)..<SizeClass.count) }
+    var closableIndexPages: Int { reclaimablePages(Int(SizeClass.indexFirst)..<SizeClass.count) }
 
-    private func closablePages(_ range: Range<Int>) -> Int {
+    private func reclaimablePages(_ range: Range<Int>) -> Int {
         range.reduce(0) { $0 + Int(classes[$1].freeCount) / max(1, Int(classes[$1].perPage)) }
     }
 
@@ -134,7 +134,7 @@ struct Slab: ~Copyable {
         guard record.isClosed else { return nil }
         let copy = allocate(record.sizeClass)
         guard copy != 0 else { return nil }
-        Words.copy(to: address(copy), from: address(item), bytes: SizeClass.bytes(record.sizeClass))
+        RelaxedAtomics.copy(to: address(copy), from: address(item), bytes: SizeClass.bytes(record.sizeClass))
         return copy
     }
 

@@ -7,25 +7,25 @@ internal import PeerCacheCore
 struct SlotTable: ~Copyable {
     let slots: Range<Int>
     /// The binary logarithm of the number of watermarks per slot, in `0...3`.
-    private let floorBits: Int
+    private let watermarkBits: Int
     private let isHeldBits: UnsafeMutablePointer<UInt64>
     private let clocks: UnsafeMutablePointer<UInt64>
     private let origins: UnsafeMutablePointer<UInt32>
 
     /// - Parameters:
     ///   - slots: A subrange of `0..<16_384` whose length is a multiple of 64.
-    ///   - floorsPerSlot: The number of watermarks per slot, which is 1, 2, 4 or 8.
-    ///   - table: Points to ``tableBytes(slots:floorsPerSlot:)`` zeroed bytes that outlive this value.
-    init(slots: Range<Int>, floorsPerSlot: Int, table: UnsafeMutableRawPointer) {
+    ///   - watermarksPerSlot: The number of watermarks per slot, which is 1, 2, 4 or 8.
+    ///   - table: Points to ``tableBytes(slots:watermarksPerSlot:)`` zeroed bytes that outlive this value.
+    init(slots: Range<Int>, watermarksPerSlot: Int, table: UnsafeMutableRawPointer) {
         self.slots = slots
-        floorBits = floorsPerSlot.trailingZeroBitCount
-        let watermarkCount = slots.count * floorsPerSlot
+        watermarkBits = watermarksPerSlot.trailingZeroBitCount
+        let watermarkCount = slots.count * watermarksPerSlot
         clocks = table.bindMemory(to: UInt64.self, capacity: watermarkCount)
         isHeldBits = (table + watermarkCount * 8).bindMemory(to: UInt64.self, capacity: slots.count / 64)
         origins = (table + watermarkCount * 8 + slots.count / 8).bindMemory(to: UInt32.self, capacity: watermarkCount)
     }
 
-    static func tableBytes(slots: Int, floorsPerSlot: Int) -> Int { slots * floorsPerSlot * 12 + slots / 8 }
+    static func tableBytes(slots: Int, watermarksPerSlot: Int) -> Int { slots * watermarksPerSlot * 12 + slots / 8 }
 
     // MARK: Held slots
 
@@ -50,8 +50,8 @@ struct SlotTable: ~Copyable {
         guard isHeld(slot) else { return }
         let word = (slot - slots.lowerBound) >> 6
         isHeldBits[word] = isHeldBits[word] & ~(1 << UInt64(slot & 63))
-        let first = (slot - slots.lowerBound) << floorBits
-        for position in first..<first + (1 << floorBits) {
+        let first = (slot - slots.lowerBound) << watermarkBits
+        for position in first..<first + (1 << watermarkBits) {
             clocks[position] = 0
             origins[position] = 0
         }
@@ -62,22 +62,22 @@ struct SlotTable: ~Copyable {
 
     // MARK: Watermarks
 
-    private func floorPosition(_ bucket: BucketIndex) -> Int? {
+    private func watermarkPosition(_ bucket: BucketIndex) -> Int? {
         guard bucket.index >= 0, isHeld(bucket.slot) else { return nil }
-        return (bucket.index >> (3 - floorBits)) - (slots.lowerBound << floorBits)
+        return (bucket.index >> (3 - watermarkBits)) - (slots.lowerBound << watermarkBits)
     }
 
     /// Returns a bucket's watermark, or ``Stamp/zero`` if its slot is not held.
     func floor(_ bucket: BucketIndex) -> Stamp {
-        guard let position = floorPosition(bucket) else { return .zero }
+        guard let position = watermarkPosition(bucket) else { return .zero }
         return Stamp(clock: clocks[position], origin: origins[position])
     }
 
     /// Returns whether all watermarks of a slot are zero.
-    func hasNoFloor(_ slot: Int) -> Bool {
+    func hasNoWatermark(_ slot: Int) -> Bool {
         guard isHeld(slot) else { return true }
-        var position = (slot - slots.lowerBound) << floorBits
-        let end = position + (1 << floorBits)
+        var position = (slot - slots.lowerBound) << watermarkBits
+        let end = position + (1 << watermarkBits)
         // This is called for every slot in a row, so a closure would take seconds in a debug build.
         while position < end, clocks[position] == 0, origins[position] == 0 { position += 1 }
         return position == end
@@ -85,7 +85,7 @@ struct SlotTable: ~Copyable {
 
     /// Raises a bucket's watermark. It has no effect if the watermark is already as high, or if the slot is not held.
     mutating func raiseFloor(_ bucket: BucketIndex, to stamp: Stamp) {
-        guard let position = floorPosition(bucket), stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
+        guard let position = watermarkPosition(bucket), stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
         clocks[position] = stamp.clock
         origins[position] = stamp.origin
     }

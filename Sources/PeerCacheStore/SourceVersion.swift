@@ -22,7 +22,7 @@ extension ByteStore {
     }
 
     /// Like ``held(_:_:)``, but also reads the entry's source version.
-    package func heldWithVersion(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
+    package func entryInfoWithVersion(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
         withShard(of: id, key) { shard, key in shard.held(id, key).map { shard.infoWithVersion($0) } }
     }
 
@@ -32,9 +32,9 @@ extension ByteStore {
     }
 
     /// Returns whether another replica's entry would replace the local one. Returns `false` if the store does not hold the slot.
-    package func wants(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64) -> Bool {
+    package func wouldAccept(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64) -> Bool {
         guard isHeld(id.slot) else { return false }
-        guard let stored = heldWithVersion(id, key) else { return guardStamp(id, key) < stamp }
+        guard let stored = entryInfoWithVersion(id, key) else { return latestKnownStamp(id, key) < stamp }
         return version != stored.sourceVersion ? version > stored.sourceVersion : stamp > stored.stamp
     }
 }
@@ -61,7 +61,7 @@ extension Shard {
     ///
     /// If versions and stamps disagree, the watermark rises above both stamps, so that the older version cannot win later by its stamp.
     /// - Parameter isMinted: Whether the stamp was just minted, which means that no other peer has this write.
-    mutating func judge(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> VersionJudgement? {
+    mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> VersionComparison? {
         // An absence has no version. If it replaced a versioned tombstone, older versions could be stored again.
         if case .absence = request.content, found != 0, entries[found].state.isTombstone, sourceVersion(entries[found]) > 0 {
             return .older
@@ -73,11 +73,11 @@ extension Shard {
             if stamp > storedStamp, !isMinted { raiseFloor(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
             return .older
         }
-        guard new > stored, stamp <= storedStamp, stamp > shared.caches.pointee.floor(request.id.cache.value) else { return nil }
+        guard new > stored, stamp <= storedStamp, stamp > shared.caches.pointee.watermark(request.id.cache.value) else { return nil }
         raiseFloor(hash: request.hash, to: storedStamp.successor, of: request.id.cache.value)
         return .newer
     }
 }
 
 /// Whether a write's source version is older or newer than that of the stored entry.
-enum VersionJudgement { case older, newer }
+enum VersionComparison { case older, newer }

@@ -9,7 +9,7 @@ struct StoreShared {
     let ages: UnsafeMutablePointer<ShardAges>
     let arena: UnsafeMutablePointer<Arena>
     let tags: UnsafeMutablePointer<TagRemovalLog>
-    let sample: UnsafeMutablePointer<MemorySample>
+    let sample: UnsafeMutablePointer<MissRatioEstimator>
 
     init(limit: Int, shards: Int, policy: PolicyKind, arena: consuming Arena) {
         self.arena = .allocate(holding: arena)
@@ -17,7 +17,7 @@ struct StoreShared {
         caches = .allocate(holding: CacheTable(shards: shards))
         ages = .allocate(holding: ShardAges(shards: shards))
         tags = .allocate(holding: TagRemovalLog())
-        sample = .allocate(holding: MemorySample(limit: limit, policy: policy))
+        sample = .allocate(holding: MissRatioEstimator(limit: limit, policy: policy))
     }
 
     func deallocate() {
@@ -52,7 +52,7 @@ struct ShardAges: ~Copyable {
     private static let marginTicks: Int32 = 64
     /// A donor's oldest value must also be more than this many times as old as the writer's.
     private static let factor: Int32 = 2
-    private static let looksMax = 8
+    private static let scanMax = 8
 
     private let count: Int
     /// Each word is 0 if the shard has no value. Otherwise it is the tick with bit 32 set, and bit 33 set if the value is reloadable.
@@ -70,7 +70,7 @@ struct ShardAges: ~Copyable {
         oldest.deallocate()
     }
 
-    static func charge(shards: Int) -> Int { AllocatorClass.charge(shards * MemoryLayout<Atomic<UInt64>>.stride) }
+    static func charge(shards: Int) -> Int { MallocSize.charge(shards * MemoryLayout<Atomic<UInt64>>.stride) }
 
     /// - Parameter victim: `nil` if the shard has no value.
     func publish(_ shard: Int, _ victim: Victim?) {
@@ -93,7 +93,7 @@ struct ShardAges: ~Copyable {
         var best: Int? = nil
         guard ownAge <= Int32.max / Self.factor else { return nil }
         var bestRank = (own?.isReloadable == true ? 1 as UInt64 : 0, max(Self.marginTicks, ownAge * Self.factor))
-        for _ in 0..<min(count, Self.looksMax) {
+        for _ in 0..<min(count, Self.scanMax) {
             hand = hand &+ 1 >= count ? 0 : hand &+ 1
             let other = hand
             let word = oldest[other].load(ordering: .relaxed)

@@ -58,11 +58,11 @@ package enum WriteResult: Hashable, Sendable {
     /// The store has a newer write, and is unchanged.
     case superseded
     /// The key has no entry. Either a watermark rejected the write, or it could not be stored and the watermark rose to its stamp.
-    case forgotten
+    case discarded
     /// The store does not hold the slot or does not know the cache, and is unchanged.
-    case notHolder
+    case notReplica
     /// The caller declined to mint a stamp, and the store is unchanged.
-    case refused
+    case aborted
 }
 
 /// An error from creating a store, or from registering or configuring a cache.
@@ -109,7 +109,7 @@ package struct CacheUsage: Hashable, Sendable {
 }
 
 /// The statistics of a store, for metrics. They are collected one shard at a time, so they are only exact if there are no writes.
-package struct StoreMemory: Hashable, Sendable {
+package struct StoreStatistics: Hashable, Sendable {
     package var limit = 0
     /// The bytes that count against the limit, which are the fixed tables and the committed pages.
     package var counted = 0

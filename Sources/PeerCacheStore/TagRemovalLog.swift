@@ -206,7 +206,7 @@ struct TagRemovalTable: Sendable {
     var slotCount: Int { slots.count }
 
     /// The bytes that a table of this size takes from the store's budget.
-    static func charge(slotCount: Int) -> Int { slotCount == 0 ? 0 : AllocatorClass.charge(32 + slotCount * slotBytes) }
+    static func charge(slotCount: Int) -> Int { slotCount == 0 ? 0 : MallocSize.charge(32 + slotCount * slotBytes) }
 
     func removes(_ tag: HashedTag, in cache: CacheIndex, clock: UInt64) -> Bool {
         count > 0 && slots[probe(tag) { $0.cache == cache && $0.clock >= clock && $0.tag.matches(tag) }].clock != 0

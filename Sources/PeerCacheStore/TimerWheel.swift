@@ -1,14 +1,14 @@
 package import PeerCacheCore
 
 /// Finds the expired entries of a shard (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987). Its lists are linked through
-/// the entries' `timerNext` and `timerBack`. The first entry's `timerBack` is the list's number with the top bit set.
+/// the entries' `timerNext` and `timerPrevious`. The first entry's `timerPrevious` is the list's number with the top bit set.
 ///
 /// There are five levels of 64 lists and one of 2, which span 4.1 s, 4.4 min, 4.7 h, 12 days, 2.2 years and 4.4 years. An entry is in the
 /// lowest level whose span exceeds its remaining time. A *pass* advances the time from ``current`` to a target. It visits each list at most
 /// once, moves entries that are not yet due to a lower level, and can pause after any entry.
 package struct TimerWheel {
-    /// The result of ``next(now:looks:_:)``.
-    package enum Found: Hashable, Sendable {
+    /// The result of ``next(now:scansLeft:_:)``.
+    package enum PollResult: Hashable, Sendable {
         /// This entry has expired, and was removed from the wheel.
         case due(UInt32)
         /// Nothing more is due at `now`.
@@ -63,16 +63,16 @@ package struct TimerWheel {
     private mutating func push(_ handle: UInt32, _ list: Int, _ entries: EntryMemory) {
         let head = heads[list]
         entries[handle].timerNext = head
-        entries[handle].timerBack = Self.marker | UInt32(list)
-        if head != 0 { entries[head].timerBack = handle }
+        entries[handle].timerPrevious = Self.marker | UInt32(list)
+        if head != 0 { entries[head].timerPrevious = handle }
         heads[list] = handle
         if list < Self.draining { occupied[list / 64] |= 1 << UInt64(list % 64) }
     }
 
     /// Removes an entry, which must be in the wheel.
     package mutating func remove(_ handle: UInt32, _ entries: EntryMemory) {
-        let (next, back) = (entries[handle].timerNext, entries[handle].timerBack)
-        if next != 0 { entries[next].timerBack = back }
+        let (next, back) = (entries[handle].timerNext, entries[handle].timerPrevious)
+        if next != 0 { entries[next].timerPrevious = back }
         if back & Self.marker == 0 {
             entries[back].timerNext = next
         } else {
@@ -85,8 +85,8 @@ package struct TimerWheel {
 
     /// Updates the neighbours' links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: EntryMemory) {
-        let (next, back) = (entries[handle].timerNext, entries[handle].timerBack)
-        if next != 0 { entries[next].timerBack = handle }
+        let (next, back) = (entries[handle].timerNext, entries[handle].timerPrevious)
+        if next != 0 { entries[next].timerPrevious = handle }
         if back & Self.marker == 0 { entries[back].timerNext = handle } else { heads[Int(back & ~Self.marker)] = handle }
     }
 
@@ -100,16 +100,16 @@ package struct TimerWheel {
     }
 
     /// Removes and returns the next entry that is due at `now`. If `now` has moved backwards, the wheel keeps its own time.
-    /// - Parameter looks: The number of entries that may still be examined. It is decremented for each one.
-    package mutating func next(now: Tick, looks: inout Int, _ entries: EntryMemory) -> Found {
+    /// - Parameter scansLeft: The number of entries that may still be examined. It is decremented for each one.
+    package mutating func next(now: Tick, scansLeft: inout Int, _ entries: EntryMemory) -> PollResult {
         guard count > 0 else {
             (current, target, isPassing) = (now.value, now.value, false)
             return .nothing
         }
         while true {
             while heads[Self.draining] != 0 {
-                guard looks > 0 else { return .paused }
-                looks -= 1
+                guard scansLeft > 0 else { return .paused }
+                scansLeft -= 1
                 let handle = heads[Self.draining]
                 remove(handle, entries)
                 let expiry = entries[handle].expiry
@@ -139,7 +139,7 @@ package struct TimerWheel {
             let head = heads[level * 64 + index]
             heads[level * 64 + index] = 0
             heads[Self.draining] = head
-            entries[head].timerBack = Self.marker | UInt32(Self.draining)
+            entries[head].timerPrevious = Self.marker | UInt32(Self.draining)
         } else if level + 1 < Self.levels, steps(level + 1) > 0 {
             startLevel(level + 1)
         } else {
@@ -177,7 +177,7 @@ package struct TimerWheel {
                 return "timer list \(list) has the wrong occupancy bit"
             }
             while handle != 0, seen <= count {
-                if entries[handle].timerBack != back { return "timer list \(list) is not linked at \(handle)" }
+                if entries[handle].timerPrevious != back { return "timer list \(list) is not linked at \(handle)" }
                 seen += 1
                 (back, handle) = (handle, entries[handle].timerNext)
             }

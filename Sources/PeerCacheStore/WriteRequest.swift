@@ -48,14 +48,14 @@ struct WriteRequest {
     @inline(__always)
     var layout: ChunkLayout { ChunkLayout(keyBytes: key.count, contentBytes: contentBytes) }
 
-    enum Life { case dead, endless, until(Tick) }
+    enum Expiry { case expired, never, until(Tick) }
 
-    func life(_ stamp: Stamp) -> Life {
+    func expiry(_ stamp: Stamp) -> Expiry {
         switch content {
-        case .value(_, nil, _): .endless
-        case .value(_, let ttl?, _): Lifetime.expiry(of: stamp, ttl: ttl, afterlife: afterlife, now: now).map { .until($0) } ?? .dead
-        case .absence(let ttl): Lifetime.expiry(of: stamp, ttl: ttl, now: now).map { .until($0) } ?? .dead
-        case .tombstone(_, let keep): now.isAtOrAfter(keep) ? .dead : .until(keep)
+        case .value(_, nil, _): .never
+        case .value(_, let ttl?, _): Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: afterlife, now: now).map { .until($0) } ?? .expired
+        case .absence(let ttl): Lifetime.expiry(of: stamp, ttl: ttl, now: now).map { .until($0) } ?? .expired
+        case .tombstone(_, let keep): now.isAtOrAfter(keep) ? .expired : .until(keep)
         }
     }
 }

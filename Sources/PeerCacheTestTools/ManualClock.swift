@@ -15,7 +15,7 @@ public final class ManualClock: Sendable {
         var nanoseconds: Int64 = 0
         var wallMilliseconds: UInt64
         var watchers: [Watcher] = []
-        var watchersEver = 0
+        var lastWatcherID = 0
     }
     private let state: Lock<State>
 
@@ -60,8 +60,8 @@ public final class ManualClock: Sendable {
     /// Calls `watcher` after every advance of the clock, until it returns false.
     package func watch(_ watcher: @escaping @Sendable () -> Bool) {
         state.withLock { state in
-            state.watchersEver += 1
-            state.watchers.append(Watcher(number: state.watchersEver, call: watcher))
+            state.lastWatcherID += 1
+            state.watchers.append(Watcher(number: state.lastWatcherID, call: watcher))
         }
     }
 }

@@ -28,10 +28,10 @@ extension CachePeer {
         configure(&configuration)
         configuration.role = .peer
         let time = clock.map { clock in
-            ClusterClock(wall: { clock.wallMilliseconds }, played: PlayedTime(standsStill: true) { clock.nanoseconds })
+            ClusterClock(wall: { clock.wallMilliseconds }, testClock: TestClock(isFrozen: true) { clock.nanoseconds })
         }
         let peer = try CachePeer(configuration: configuration, clock: time ?? ClusterClock())
-        peer.beginAlone()
+        peer.startStandalone()
         clock?.watch(peer.clockWatcher)
         return peer
     }

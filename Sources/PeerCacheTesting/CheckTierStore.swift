@@ -19,7 +19,7 @@ public struct TierStoreProblem: Error, Sendable, CustomStringConvertible {
 public func checkTierStore(_ store: some TierStore) async throws {
     let check = TierStoreCheck(store: store)
     try await check.connecting()
-    try await check.whatIsMissing()
+    try await check.missingKeys()
     try await check.bytes()
     try await check.order()
     try await check.batches()
@@ -57,7 +57,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         try expect(first == second, "connect() must return the same name unless writes were lost; it returned \(first) and \(second)")
     }
 
-    func whatIsMissing() async throws {
+    func missingKeys() async throws {
         try await expect(nil, at: [1], "for a key that was never written")
         let (values, results) = (try await store.read([]), try await store.write([]))
         try expect(values.isEmpty && results.isEmpty, "read(_:) and write(_:) must return an empty array for empty input")

@@ -21,7 +21,7 @@ extension TestCluster {
         let member = try member(peer), id = peer.id
         state.withLock { state in
             state.members.removeAll { $0 === member }
-            state.gone.insert(id)
+            state.removedIDs.insert(id)
         }
         await end(member)
         try await settle()
@@ -33,7 +33,7 @@ extension TestCluster {
 
     /// Resumes a paused peer.
     public func resume(_ peer: CachePeer) async throws {
-        try member(peer).goOn()
+        try member(peer).resume()
         try await settle()
     }
 
@@ -41,26 +41,26 @@ extension TestCluster {
     public func divide(_ peers: [CachePeer]) async throws {
         let isolated = try peers.map(member)
         state.withLock { state in
-            state.sidesEver += 1
-            for member in isolated { state.sides[ObjectIdentifier(member)] = state.sidesEver }
+            state.lastPartitionID += 1
+            for member in isolated { state.partitions[ObjectIdentifier(member)] = state.lastPartitionID }
         }
-        cutLinks()
+        applyPartitions()
         try await settle()
     }
 
     /// Heals all network partitions.
     public func heal() async throws {
-        state.withLock { $0.sides = [:] }
-        cutLinks()
+        state.withLock { $0.partitions = [:] }
+        applyPartitions()
         try await settle()
     }
 
     /// Applies the current partitions by giving each peer the addresses that it cannot reach.
-    func cutLinks() {
+    func applyPartitions() {
         let state = state.withLock(\.self)
         for member in state.members {
-            let others = state.members.filter { state.side(of: $0) != state.side(of: member) }
-            member.peer.cutOff(from: others.compactMap(\.peer.address))
+            let others = state.members.filter { state.partition(of: $0) != state.partition(of: member) }
+            member.peer.partition(from: others.compactMap(\.peer.address))
         }
     }
 

@@ -61,11 +61,11 @@ public final class TestCluster: Sendable {
     struct State {
         var members: [TestMember] = []
         /// The IDs of the peers that were stopped or killed.
-        var gone: Set<String> = []
+        var removedIDs: Set<String> = []
         /// The partition that each member is in. A member without an entry is in partition 0.
-        var sides: [ObjectIdentifier: Int] = [:]  // Never iterated, so its order does not matter.
-        var sidesEver = 0
-        var startedEver = 0
+        var partitions: [ObjectIdentifier: Int] = [:]  // Never iterated, so its order does not matter.
+        var lastPartitionID = 0
+        var startedCount = 0
     }
 
     /// A clock that advances the time of all peers, so that tests can expire values without waiting. Time also passes normally. Advancing
@@ -108,10 +108,10 @@ public final class TestCluster: Sendable {
         let added = try (0..<count).map { _ in try makeMember() }
         state.withLock { $0.members += added }
         // Apply the partitions before the new peers start discovery, and again once their addresses are known.
-        cutLinks()
+        applyPartitions()
         for member in added { starter.yield(member) }
         try await wait(for: "the new peers to listen") { added.allSatisfy(\.peer.hasStarted) }
-        cutLinks()
+        applyPartitions()
         return added
     }
 
@@ -123,8 +123,8 @@ public final class TestCluster: Sendable {
         configuration.leaveGrace = .milliseconds(20)
         configuration.logger.logLevel = .error
         let number = state.withLock { state in
-            state.startedEver += 1
-            return state.startedEver
+            state.startedCount += 1
+            return state.startedCount
         }
         configuration.identity.name = "peer \(number)"
         configuration.logger[metadataKey: "peer"] = "\(number)"
@@ -137,7 +137,7 @@ public final class TestCluster: Sendable {
         let clock = clock
         let time = ClusterClock(
             wall: { ClusterClock.wallMilliseconds &+ UInt64(clock.nanoseconds / 1_000_000) },
-            played: PlayedTime(standsStill: false) { clock.nanoseconds })
+            testClock: TestClock(isFrozen: false) { clock.nanoseconds })
         do {
             let peer = try CachePeer(configuration: configuration, clock: time)
             prepare(peer)
@@ -183,16 +183,16 @@ public final class TestCluster: Sendable {
 }
 
 extension TestCluster.State {
-    func side(of member: TestMember) -> Int { sides[ObjectIdentifier(member)] ?? 0 }
+    func partition(of member: TestMember) -> Int { partitions[ObjectIdentifier(member)] ?? 0 }
 
     fileprivate var isSettled: Bool {
-        let running = members.filter { !$0.isPaused }.map { (peer: $0.peer, side: side(of: $0), sees: $0.peer.membersPresent) }
+        let running = members.filter { !$0.isPaused }.map { (peer: $0.peer, side: partition(of: $0), sees: $0.peer.membersPresent) }
         return running.allSatisfy { one in
             let agrees = running.allSatisfy { other in
                 if one.side != other.side { return !one.sees.ids.contains(other.peer.id) }
                 return (other.peer.isObserver || one.sees.ids.contains(other.peer.id)) && one.sees.digest == other.sees.digest
             }
-            return agrees && one.sees.ids.isDisjoint(with: gone) && one.peer.readiness.isReady
+            return agrees && one.sees.ids.isDisjoint(with: removedIDs) && one.peer.readiness.isReady
         }
     }
 }

@@ -62,7 +62,7 @@ final class TestMember: Sendable {
 
     /// Simulates SIGTERM, and returns once the peer has handed off its keys and stopped.
     func stop() async {
-        goOn()
+        resume()
         await services.triggerGracefulShutdown()
         await waitForEnd()
     }
@@ -76,7 +76,7 @@ final class TestMember: Sendable {
     /// Kills the peer like ``kill()``, but does not wait.
     func end() {
         peer.kill()
-        goOn()
+        resume()
         killer.finish()
     }
 
@@ -102,7 +102,7 @@ final class TestMember: Sendable {
         }
     }
 
-    func goOn() {
+    func resume() {
         let gate = state.withLock { state in
             defer { state.gate = nil }
             return state.gate

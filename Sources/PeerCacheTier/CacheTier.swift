@@ -5,69 +5,70 @@ package final class CacheTier: BackingStore {
     package let tier: Tier
     package let names: TierNames
     /// When this peer registered the cache. It sees every later `removeAll`, and has written no entries before this time.
-    package let since: Stamp
+    package let registeredAt: Stamp
 
     package init(_ tier: Tier, cache: String) {
-        (self.tier, names, since) = (tier, TierNames(cluster: tier.cluster.name, cache: cache), tier.cluster.mint(above: .zero))
+        (self.tier, names, registeredAt) = (tier, TierNames(cluster: tier.cluster.name, cache: cache), tier.cluster.mint(above: .zero))
     }
 
     // MARK: Writes
 
     package func observes(_: KeyOwner.Write, in _: UntypedCache) -> Bool { true }
 
-    package func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) {
-        tier.state.withLock { _ = $0.ledger.note(key, hash: hash, stamp, isBegun: true) }
+    package func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+        tier.state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isBegun: true) }
     }
 
-    package func stored(_ key: HeldKey) { tier.state.withLock { $0.ledger.stored(key) } }
+    package func stored(_ key: OwnedKey) { tier.state.withLock { $0.outbox.stored(key) } }
 
-    package func writeBehind(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) {
-        tier.note(key, hash: hash, stamp)
-        tier.tell()
+    package func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+        tier.enqueue(key, hash: hash, stamp)
+        tier.flush()
     }
 
-    package func whenWritten(_ key: HeldKey, _ next: @escaping @Sendable () -> Void) {
-        let mustWait = tier.state.withLock { !$0.link.isUnavailable && $0.ledger.wait(for: key, next) }
-        if mustWait { tier.tell() } else { next() }
+    package func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable () -> Void) {
+        let mustWait = tier.state.withLock { !$0.link.isUnavailable && $0.outbox.wait(for: key, next) }
+        if mustWait { tier.flush() } else { next() }
     }
 
     package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
         let mustWait = tier.state.withLock { state in
-            state.ledger.clear(cache, upTo: stamp)
-            return !state.link.isUnavailable && state.ledger.wait(for: cache, next)
+            state.outbox.clear(cache, upTo: stamp)
+            return !state.link.isUnavailable && state.outbox.wait(for: cache, next)
         }
-        if mustWait { tier.tell() } else { next() }
+        if mustWait { tier.flush() } else { next() }
     }
 
     // MARK: Reads
 
     /// Looks up a missing key in the tier, and stores a hit like a load's result. The value gets the lease's stamp, so that a concurrent
     /// write or removal wins, and because its original stamp may be below the eviction watermark.
-    package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: Lease) async -> ReadThrough {
+    package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough {
         let cache = owner.cache
         guard let answer = await tier.read(key, of: cache, names) else { return .unknown }
         guard case .record(let record) = answer, case .value(let value, let end, let types, _) = record.content else {
             cache.counters.add(.tierMisses)
-            return .nothing
+            return .miss
         }
         // The previous owner removed the key, but died before it could write the removal to the tier.
-        if let info = key.withView(cache.heldInfo), info.isTombstone, info.stamp >= record.stamp {
-            writeBehind(HeldKey(key, of: cache), hash: key.hash, info.stamp)
+        if let info = key.withView(cache.storedInfo), info.isTombstone, info.stamp >= record.stamp {
+            writeBehind(OwnedKey(key, of: cache), hash: key.hash, info.stamp)
             return .unknown
         }
         let now = cache.cluster.milliseconds
         // If the record comes from an earlier cluster whose clock was ahead, shorten its TTL by the difference.
         let ahead = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
         let remaining = end.map { $0 > now + ahead ? $0 - now - ahead : 0 }
-        let isValid = cache.takes(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
+        let isValid =
+            cache.acceptsFingerprint(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
         guard remaining != 0, isValid else {
             cache.counters.add(.tierMisses)
-            return isValid ? .nothing : .unknown
+            return isValid ? .miss : .unknown
         }
         cache.counters.add(.tierHits)
         let age = now > lease.stamp.milliseconds ? now - lease.stamp.milliseconds : 0
         let ttl = remaining.map { Duration(milliseconds: $0 + age) }
-        var loaded = LoadedValue(Found(bytes: ByteBuffer(bytes: value), stamp: lease.stamp, ttlMilliseconds: remaining, source: .own))
+        var loaded = LoadedValue(FoundValue(bytes: ByteBuffer(bytes: value), stamp: lease.stamp, ttlMilliseconds: remaining, source: .own))
         loaded.isStored = owner.fill(.value(loaded.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
         return .found(loaded)
     }
@@ -75,32 +76,32 @@ package final class CacheTier: BackingStore {
 
 extension Tier {
     /// Reads a key's record, ignoring one that is invalid. Returns `nil` if the store is unavailable or may be stale for this key.
-    package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierAnswer? {
+    package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
-        let held = HeldKey(key, of: cache)
-        let expected = state.withLock { state -> (name: String, floor: TierFloor?)? in
-            state.link.isUp && !state.ledger.covers(held) ? (name: state.name, floor: state.floors[cache.index]) : nil
+        let held = OwnedKey(key, of: cache)
+        let expected = state.withLock { state -> (name: String, floor: TierWatermark?)? in
+            state.link.isUp && !state.outbox.covers(held) ? (name: state.datasetID, floor: state.watermarks[cache.index]) : nil
         }
         guard let expected else { return nil }
-        let keys = [names.entry(key.bytes), names.floor]
+        let keys = [names.entry(key.bytes), names.watermarkKey]
         guard let values = await call({ try await $0.read(keys) }) else { return nil }
         guard values.count == keys.count else {
-            refuse("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
+            markFailed("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
             return nil
         }
-        let storedWatermark = TierFloor(values[1], in: expected.name)
+        let storedWatermark = TierWatermark(values[1], in: expected.name)
         // The watermark was evicted or changed, for example because other peers found an older dataset. Check it at the next tick.
-        if storedWatermark == nil || storedWatermark != expected.floor { state.withLock { $0.looksAt = .min } }
+        if storedWatermark == nil || storedWatermark != expected.floor { state.withLock { $0.nextWatermarkCheck = .min } }
         guard let watermark = storedWatermark ?? (values[1] == nil ? expected.floor : nil) else { return nil }
-        guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .nothing }
-        if case .value(_, _, _, let state) = record.content, state != TierRecord.fingerprint(watermark.state) { return .nothing }
+        guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }
+        if case .value(_, _, _, let state) = record.content, state != TierRecord.fingerprint(watermark.datasetID) { return .miss }
         return .record(record)
     }
 }
 
 /// The result of reading a key from the tier.
-package enum TierAnswer: Sendable {
+package enum TierReadResult: Sendable {
     case record(TierRecord)
-    case nothing
+    case miss
 }

@@ -15,7 +15,7 @@ package final class RedisTierStore: TierBackend {
         }
     }
     /// The reason why a server cannot be used. It may be resolved by the next connection attempt.
-    package struct Problem: Error, CustomStringConvertible {
+    package struct ServerError: Error, CustomStringConvertible {
         package let description: String
     }
 
@@ -41,12 +41,12 @@ package final class RedisTierStore: TierBackend {
         let reads = try await open()
         do {
             let writes = try await open()
-            guard reads.state == writes.state else {
+            guard reads.datasetID == writes.datasetID else {
                 writes.connection.close()
-                throw Problem(description: "two connections reached different servers: \(RedisAddress.oneServer)")
+                throw ServerError(description: "two connections reached different servers: \(RedisAddress.oneServer)")
             }
             replace(with: Connections(reads: reads.connection, writes: writes.connection, script: writes.script))
-            return writes.state
+            return writes.datasetID
         } catch {
             reads.connection.close()
             throw error
@@ -90,7 +90,7 @@ package final class RedisTierStore: TierBackend {
             if answer == 2 { hasRoom = false }
             return answer != 0
         }
-        if !hasRoom { warnOfRoom() }
+        if !hasRoom { warnOfFullServer() }
         return answers
     }
 
@@ -98,7 +98,7 @@ package final class RedisTierStore: TierBackend {
 
     private struct Opened: Sendable {
         let connection: RedisConnection
-        let state: String
+        let datasetID: String
         let script: [UInt8]
     }
 
@@ -126,10 +126,10 @@ package final class RedisTierStore: TierBackend {
                 clusterQuery.append("CLUSTER", "INFO")
                 info.merge(try Self.info(try await connection.send(clusterQuery))) { old, _ in old }
             }
-            let state = try Self.state(info)
+            let state = try Self.datasetID(info)
             if let error = rest.dropFirst(2).first(where: \.isError) { throw Self.problem(error) }
             guard case .bytes(let script)? = rest.last else { throw Self.problem(.null) }
-            return Opened(connection: connection, state: state, script: script)
+            return Opened(connection: connection, datasetID: state, script: script)
         } catch {
             connection.close()
             throw error
@@ -137,7 +137,7 @@ package final class RedisTierStore: TierBackend {
     }
 
     /// Parses the `name:value` lines of `INFO` replies.
-    package static func info(_ replies: some Sequence<RedisReply>) throws(Problem) -> [Substring: Substring] {
+    package static func info(_ replies: some Sequence<RedisReply>) throws(ServerError) -> [Substring: Substring] {
         var info: [Substring: Substring] = [:]
         for reply in replies {
             guard case .bytes(let bytes) = reply else { throw problem(reply) }
@@ -158,23 +158,25 @@ package final class RedisTierStore: TierBackend {
 
     /// Derives the dataset ID from `INFO`. It is different for each server and after each restart. The replication ID reveals that a server
     /// was temporarily a replica, after which it has another server's data under its old `run_id`.
-    package static func state(_ info: [Substring: Substring]) throws(Problem) -> String {
-        if mode(info) == "sentinel" { throw Problem(description: "this is a Sentinel: \(RedisAddress.oneServer)") }
+    package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
+        if mode(info) == "sentinel" { throw ServerError(description: "this is a Sentinel: \(RedisAddress.oneServer)") }
         // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
         if isCluster(info), info["cluster_size"] != "1" {
-            throw Problem(description: "this server is part of a cluster: \(RedisAddress.oneServer)")
+            throw ServerError(description: "this server is part of a cluster: \(RedisAddress.oneServer)")
         }
-        if let role = info["role"], role != "master" { throw Problem(description: "this server is a replica: \(RedisAddress.oneServer)") }
+        if let role = info["role"], role != "master" {
+            throw ServerError(description: "this server is a replica: \(RedisAddress.oneServer)")
+        }
         switch (info["run_id"] ?? "", info["master_replid"] ?? "") {
         case ("", ""):
-            throw Problem(description: "INFO has neither run_id nor master_replid, so a rollback to older data could not be detected")
+            throw ServerError(description: "INFO has neither run_id nor master_replid, so a rollback to older data could not be detected")
         case ("", let id), (let id, ""): return String(id)
         case (let run, let replication): return "\(run)\(Self.replication)\(replication)"
         }
     }
 
-    private static func problem(_ reply: RedisReply) -> Problem {
-        guard case .error(let text) = reply else { return Problem(description: "the server sent a reply of an unexpected type") }
+    private static func problem(_ reply: RedisReply) -> ServerError {
+        guard case .error(let text) = reply else { return ServerError(description: "the server sent a reply of an unexpected type") }
         let advice =
             switch text.prefix(while: { $0 != " " }) {
             case "NOAUTH": "; add a password to the URL: redis://:password@host"
@@ -183,11 +185,11 @@ package final class RedisTierStore: TierBackend {
                 "; the user needs SELECT, INFO, GETRANGE, SET, DEL, EVALSHA and SCRIPT LOAD for keys peercache:1:*, and CLUSTER INFO on a single-node cluster"
             default: ""
             }
-        return Problem(description: text + advice)
+        return ServerError(description: text + advice)
     }
 
     /// Logs that the server is full, at most once a minute.
-    private func warnOfRoom() {
+    private func warnOfFullServer() {
         let now = ClusterClock.monotonicNanoseconds
         let shouldWarn = warnedAt.withLock { last in
             guard last.map({ now - $0 > 60_000_000_000 }) ?? true else { return false }

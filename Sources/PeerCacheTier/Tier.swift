@@ -1,7 +1,7 @@
 package import PeerCacheEngine
 
 /// The plug-in that makes all calls to the backing store (`Tier.md`). It manages the connection, the operations in flight, and the outbox
-/// of unsent changes. Reads are in `CacheTier.swift`, and writes are in `Tier+Tell.swift`.
+/// of unsent changes. Reads are in `CacheTier.swift`, and writes are in `Tier+Write.swift`.
 package final class Tier: Plugin {
     /// A store operation that is in flight.
     fileprivate struct Call: Sendable {
@@ -13,24 +13,24 @@ package final class Tier: Plugin {
 
     package struct State: Sendable {
         var link = TierLink()
-        var ledger: Outbox
+        var outbox: Outbox
         /// The store's dataset ID, as returned by ``TierBackend/connect()``.
-        package var name = ""
+        package var datasetID = ""
         /// Whether the dataset ID changed at the last reconnect, which means that the dataset has only just come into use.
-        var isNew = false
+        var isNewDataset = false
         /// The known watermark of each cache in this dataset. This peer sees every `removeAll`, so it can rewrite a lost watermark.
-        var floors: [CacheIndex: TierFloor] = [:]
+        var watermarks: [CacheIndex: TierWatermark] = [:]
         /// When to check next that the store still has the watermarks, in monotonic nanoseconds.
-        var looksAt = Int64.min
+        var nextWatermarkCheck = Int64.min
         /// The ID of the dataset to which this peer has resent all of its entries, or is resending them.
-        var filled = ""
-        var isFilling = false
+        var resentDatasetID = ""
+        var isResending = false
         fileprivate var calls: [UInt64: Call] = [:]
         fileprivate var lastCall: UInt64 = 0
         fileprivate var connecting: UInt64?
         fileprivate var isStopped = false
-        var isTelling = false
-        var isFounding = false
+        var isFlushing = false
+        var isCreatingWatermarks = false
         /// The routing at the last check for slots that this peer has taken over.
         package var routing: Routing?
         /// The reason for the last failure, so that a repeated failure is not logged as a warning again.
@@ -60,7 +60,7 @@ package final class Tier: Plugin {
     ) {
         (self.store, self.keepFor, self.timeout, logger) = (store, keepFor, timeout.nanosecondsSaturating, cluster.logger)
         (self.cluster, self.caches, self.replicator) = (cluster, caches, replicator)
-        state = Lock(State(ledger: Outbox(bytesMax: outboxBytes)))
+        state = Lock(State(outbox: Outbox(bytesMax: outboxBytes)))
     }
 
     package func handle(_ event: PluginEvent) {
@@ -74,7 +74,7 @@ package final class Tier: Plugin {
     package var isUp: Bool { state.withLock { $0.link.isUp } }
 
     /// The number of changes that have not been written to the store yet.
-    package var pendingCount: Int { state.withLock { $0.ledger.count } }
+    package var pendingCount: Int { state.withLock { $0.outbox.count } }
 
     // MARK: Operations
 
@@ -85,7 +85,7 @@ package final class Tier: Plugin {
     ) async -> Output? {
         let allowance = timeout + Int64(byteCount) * 1_000_000_000 / Self.bytesPerSecondMin
         return await withCheckedContinuation { (continuation: CheckedContinuation<Output?, Never>) in
-            let answer = Answer(continuation)
+            let answer = OnceContinuation(continuation)
             let id: UInt64? = state.withLock { state in
                 guard state.link.isUp, !state.isStopped else { return nil }
                 state.lastCall += 1
@@ -112,7 +112,7 @@ package final class Tier: Plugin {
     }
 
     /// Wraps a continuation so that it is resumed only once.
-    private final class Answer<Output: Sendable>: Sendable {
+    private final class OnceContinuation<Output: Sendable>: Sendable {
         private let waiter: Lock<CheckedContinuation<Output?, Never>?>
 
         init(_ waiter: CheckedContinuation<Output?, Never>) { self.waiter = Lock(waiter) }
@@ -133,7 +133,7 @@ package final class Tier: Plugin {
         // A slow attempt continues in the background, but calls no longer wait for it.
         let waiters = state.withLock { state in
             state.link.endStartup()
-            return state.link.isUp ? [] : state.ledger.releaseWaiters()
+            return state.link.isUp ? [] : state.outbox.releaseWaiters()
         }
         linkChanges.notify()
         for waiter in waiters { waiter() }
@@ -150,17 +150,17 @@ package final class Tier: Plugin {
         let (hasTimedOut, shouldConnect) = state.withLock { state in
             let hasTimedOut =
                 state.calls.contains { $0.value.end < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
-            return (hasTimedOut, !hasTimedOut && !state.isStopped && state.link.connects(at: now))
+            return (hasTimedOut, !hasTimedOut && !state.isStopped && state.link.beginConnecting(at: now))
         }
         if hasTimedOut { return failed("the store did not respond in time") }
         if shouldConnect {
             let task = tasks.start { await self.connect() }
             state.withLock { $0.connecting = task }
         }
-        takeOver()
-        found()
-        fill()
-        tell()
+        resendAfterTakeover()
+        ensureWatermarks()
+        resendAll()
+        flush()
     }
 
     private func connect() async {
@@ -169,24 +169,24 @@ package final class Tier: Plugin {
             let isConnected = state.withLock { state in
                 guard state.link.connectingSince != nil, !state.isStopped else { return false }
                 state.link.connected(at: ClusterClock.monotonicNanoseconds)
-                state.isNew = !state.name.isEmpty && state.name != name
-                if state.name != name { state.floors = [:] }
-                state.name = name
-                state.looksAt = .min
+                state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != name
+                if state.datasetID != name { state.watermarks = [:] }
+                state.datasetID = name
+                state.nextWatermarkCheck = .min
                 return true
             }
             guard isConnected else { return }
             linkChanges.notify()
             logger.info("Tier connected")
-            found()
-            tell()
+            ensureWatermarks()
+            flush()
         } catch {
             if !(error is CancellationError) { failed("\(error)") { $0.link.connectingSince != nil } }
         }
     }
 
     /// Marks the connection as failed because the store has behaved unexpectedly.
-    package func refuse(_ reason: String) { failed(reason) { $0.link.isUp } }
+    package func markFailed(_ reason: String) { failed(reason) { $0.link.isUp } }
 
     /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
     /// - Parameter isFirst: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
@@ -197,7 +197,7 @@ package final class Tier: Plugin {
             state.reason = reason
             state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: .random(in: 0..<1))
             defer { (state.calls, state.connecting) = ([:], nil) }
-            return (Array(state.calls.values), state.connecting, state.ledger.releaseWaiters(), isNewFailure)
+            return (Array(state.calls.values), state.connecting, state.outbox.releaseWaiters(), isNewFailure)
         }
         linkChanges.notify()
         for call in calls {
@@ -213,7 +213,7 @@ package final class Tier: Plugin {
     /// Waits up to one second until all changes have been written to the store, or the store is unreachable.
     package func drain() async {
         let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
-        while state.withLock({ $0.link.isUp && !$0.ledger.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
+        while state.withLock({ $0.link.isUp && !$0.outbox.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
         }
     }

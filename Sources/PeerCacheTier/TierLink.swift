@@ -13,7 +13,7 @@ struct TierLink: Sendable {
     /// Whether the peer is still waiting for its first attempt to connect.
     private(set) var isStarting = true
 
-    static let pauseMin: Int64 = 100_000_000, pauseMax: Int64 = 2_000_000_000
+    static let minBackoff: Int64 = 100_000_000, maxBackoff: Int64 = 2_000_000_000
     /// The backoff is reset once the store has been up for this long.
     private static let recovery: Int64 = 5_000_000_000
 
@@ -25,7 +25,7 @@ struct TierLink: Sendable {
     mutating func endStartup() { isStarting = false }
 
     /// Returns whether to start connecting now. It returns `true` only once per attempt.
-    mutating func connects(at now: Int64) -> Bool {
+    mutating func beginConnecting(at now: Int64) -> Bool {
         guard case .down(let retryAt) = phase, now >= retryAt else { return false }
         phase = .connecting(since: now)
         return true
@@ -47,7 +47,7 @@ struct TierLink: Sendable {
             lastOutage = (outage(at: now) ?? now, nil)
             if now - since >= Self.recovery { failures = 0 }
         }
-        let backoff = min(Self.pauseMax, Self.pauseMin << Int64(min(failures, 10)))
+        let backoff = min(Self.maxBackoff, Self.minBackoff << Int64(min(failures, 10)))
         failures += 1
         isStarting = false
         phase = .down(retryAt: now + backoff / 2 + Int64(Double(backoff / 2) * jitter))

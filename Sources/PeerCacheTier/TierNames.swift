@@ -1,15 +1,15 @@
 /// Builds one cache's keys in the tier. An entry's key is `peercache:1:CLUSTER:CACHE:KEY`, and the watermark's key omits `:KEY`.
 package struct TierNames: Sendable {
-    package let floor: [UInt8]
+    package let watermarkKey: [UInt8]
 
     package init(cluster: String, cache: String) {
-        floor = Array("peercache:1:".utf8) + Self.escaped(cluster) + [Self.colon] + Self.escaped(cache)
+        watermarkKey = Array("peercache:1:".utf8) + Self.escaped(cluster) + [Self.colon] + Self.escaped(cache)
     }
 
     package func entry(_ key: [UInt8]) -> [UInt8] {
         var name: [UInt8] = []
-        name.reserveCapacity(floor.count + 1 + key.count)
-        name += floor
+        name.reserveCapacity(watermarkKey.count + 1 + key.count)
+        name += watermarkKey
         name.append(Self.colon)
         name += key
         return name

@@ -12,7 +12,7 @@ package struct TierRecord: Sendable, Hashable {
         case value([UInt8], end: UInt64?, types: UInt32, state: UInt64)
         /// A cache's watermark. All entries with the record's stamp or a lower one are invalid.
         /// - Parameter state: The dataset ID at the time of writing.
-        case floor(state: String)
+        case watermark(state: String)
     }
 
     package var stamp: Stamp
@@ -24,7 +24,7 @@ package struct TierRecord: Sendable, Hashable {
     private static let stampBytes = 13, headerBytes = 34
     /// The number of bytes that a record adds to its value.
     package static var overhead: Int { headerBytes }
-    private static let isFloor: UInt8 = 1
+    private static let watermarkFlag: UInt8 = 1
 
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
@@ -46,8 +46,8 @@ package struct TierRecord: Sendable, Hashable {
         case .value(let value, let end, let types, let state):
             head(value.count, end: end ?? 0, flags: 0, types: types, state: state)
             bytes += value
-        case .floor(let state):
-            head(state.utf8.count, end: 0, flags: Self.isFloor, types: 0, state: 0)
+        case .watermark(let state):
+            head(state.utf8.count, end: 0, flags: Self.watermarkFlag, types: 0, state: 0)
             bytes += state.utf8
         }
         return bytes
@@ -69,7 +69,7 @@ package struct TierRecord: Sendable, Hashable {
             content = .value(
                 Array(rest), end: end == 0 ? nil : end, types: UInt32(truncatingIfNeeded: Self.number(bytes[22..<26])),
                 state: Self.number(bytes[26..<34]))
-        case Self.isFloor: content = .floor(state: String(decoding: rest, as: UTF8.self))
+        case Self.watermarkFlag: content = .watermark(state: String(decoding: rest, as: UTF8.self))
         default: return nil
         }
     }
@@ -85,19 +85,19 @@ package struct TierRecord: Sendable, Hashable {
 }
 
 /// A cache's watermark in the backing store. All entries with its stamp or a lower one are invalid.
-struct TierFloor: Sendable, Hashable {
+struct TierWatermark: Sendable, Hashable {
     var stamp: Stamp
     /// The dataset ID at the time when the watermark was written.
-    var state: String
+    var datasetID: String
 
-    init(stamp: Stamp, state: String) { (self.stamp, self.state) = (stamp, state) }
+    init(stamp: Stamp, datasetID: String) { (self.stamp, self.datasetID) = (stamp, datasetID) }
 
     /// Decodes the value stored under a cache's watermark key. Returns `nil` if it is missing or belongs to another dataset.
     /// - Parameter state: The current dataset ID.
     init?(_ value: [UInt8]?, in state: String) {
-        guard let record = value.flatMap(TierRecord.init), case .floor(let former) = record.content else { return nil }
+        guard let record = value.flatMap(TierRecord.init), case .watermark(let former) = record.content else { return nil }
         // Peers running the previous release identify a Redis dataset by its `run_id` alone.
         guard former == state || state.hasPrefix(former + RedisTierStore.replication) else { return nil }
-        self.init(stamp: record.stamp, state: former)
+        self.init(stamp: record.stamp, datasetID: former)
     }
 }

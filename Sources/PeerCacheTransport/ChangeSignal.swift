@@ -9,9 +9,9 @@ package final class ChangeSignal: Sendable {
         /// `nil` while the task is checking its condition.
         var continuation: UnsafeContinuation<Void, Never>?
         /// Whether a change was signalled since the task last started to check its condition.
-        var hasNews = false
+        var hasChanged = false
         /// Whether the deadline has passed or the task was cancelled.
-        var isOver = false
+        var isExpired = false
     }
     private struct State {
         var waiters: [UInt64: Waiter] = [:]  // The wake-up order does not matter.
@@ -26,7 +26,7 @@ package final class ChangeSignal: Sendable {
         let woken = state.withLock { state in
             var woken: [UnsafeContinuation<Void, Never>] = []
             for id in Array(state.waiters.keys) {
-                state.waiters[id]?.hasNews = true
+                state.waiters[id]?.hasChanged = true
                 if let continuation = state.waiters[id]?.continuation.take() { woken.append(continuation) }
             }
             return woken
@@ -43,7 +43,7 @@ package final class ChangeSignal: Sendable {
         guard ClusterClock.monotonicNanoseconds < deadlineNanoseconds else { return false }
         let id = state.withLock { state in
             state.next += 1
-            state.waiters[state.next] = Waiter(hasNews: true)  // Covers changes made before the waiter was registered.
+            state.waiters[state.next] = Waiter(hasChanged: true)  // Covers changes made before the waiter was registered.
             return state.next
         }
         let timer = deadlineNanoseconds == .max ? nil : Task { await self.end(id, at: deadlineNanoseconds) }
@@ -63,15 +63,15 @@ package final class ChangeSignal: Sendable {
     private func nextChange(_ id: UInt64) async -> Bool {
         await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
             let mustWait = state.withLock { state in
-                guard let waiter = state.waiters[id], !waiter.hasNews, !waiter.isOver else { return false }
+                guard let waiter = state.waiters[id], !waiter.hasChanged, !waiter.isExpired else { return false }
                 state.waiters[id]?.continuation = continuation
                 return true
             }
             if !mustWait { continuation.resume() }
         }
         return state.withLock { state in
-            state.waiters[id]?.hasNews = false
-            return state.waiters[id]?.isOver == false
+            state.waiters[id]?.hasChanged = false
+            return state.waiters[id]?.isExpired == false
         }
     }
 
@@ -82,7 +82,7 @@ package final class ChangeSignal: Sendable {
 
     private func end(_ id: UInt64) {
         let continuation = state.withLock { state in
-            state.waiters[id]?.isOver = true
+            state.waiters[id]?.isExpired = true
             return state.waiters[id]?.continuation.take()
         }
         continuation?.resume()

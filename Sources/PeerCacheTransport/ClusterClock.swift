@@ -10,13 +10,15 @@ internal import Darwin
 #endif
 
 /// Lets a test control a peer's clock.
-package struct PlayedTime: Sendable {
+package struct TestClock: Sendable {
     /// Returns the nanoseconds by which the test has advanced the clock. The value must not decrease.
-    package var moved: @Sendable () -> Int64
+    package var advancedNanoseconds: @Sendable () -> Int64
     /// Whether only the test advances the clock. Use this only for a single peer, because peers use the time to tell which started first.
-    package var standsStill: Bool
+    package var isFrozen: Bool
 
-    package init(standsStill: Bool, moved: @escaping @Sendable () -> Int64) { (self.moved, self.standsStill) = (moved, standsStill) }
+    package init(isFrozen: Bool, advancedNanoseconds: @escaping @Sendable () -> Int64) {
+        (self.advancedNanoseconds, self.isFrozen) = (advancedNanoseconds, isFrozen)
+    }
 }
 
 /// Provides thread-safe access to this peer's ``ClusterTime`` and to the system's clocks. All other code reads the time through it.
@@ -27,18 +29,18 @@ package final class ClusterClock: Sendable {
     private let wall: @Sendable () -> UInt64
     private let suspended = Atomic<Int64>(suspendedNow)
     /// The test clock, or `nil` to use the system's clock.
-    private let played: PlayedTime?
+    private let testClock: TestClock?
 
     /// - Parameters:
     ///   - wall: The host's wall clock, in milliseconds since 1970. It is read at startup and when another peer's clock disagrees.
     ///   - ageMilliseconds: The peer's initial uptime, for tests.
-    ///   - played: A test clock for entry expiry and loads. Timeouts between peers still use the system's clock.
+    ///   - testClock: A test clock for entry expiry and loads. Timeouts between peers still use the system's clock.
     package init(
-        wall: @escaping @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds }, ageMilliseconds: Int64 = 0, played: PlayedTime? = nil
+        wall: @escaping @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds }, ageMilliseconds: Int64 = 0, testClock: TestClock? = nil
     ) {
         self.wall = wall
-        self.played = played
-        let now = Self.counted(Self.monotonicNanoseconds, played)
+        self.testClock = testClock
+        let now = Self.counted(Self.monotonicNanoseconds, testClock)
         let time = ClusterTime(now: now, wallMilliseconds: wall(), ageMilliseconds: ageMilliseconds)
         offset = Atomic(time.offset)
         self.time = Lock(time)
@@ -46,24 +48,24 @@ package final class ClusterClock: Sendable {
 
     /// Returns the monotonic time and the hybrid clock's reading. Takes one lock.
     package func now() -> Instant {
-        let now = Self.monotonicNanoseconds, counted = Self.counted(now, played)
+        let now = Self.monotonicNanoseconds, counted = Self.counted(now, testClock)
         return Instant(nanoseconds: now, hlc: time.withLock { $0.reading(at: counted) })
     }
 
     /// Like ``now()``, but the monotonic time follows the test clock too, so that tests can trigger load timeouts.
     package func nowForLoads() -> Instant {
         var now = now()
-        if let played { now.nanoseconds &+= played.moved() }
+        if let testClock { now.nanoseconds &+= testClock.advancedNanoseconds() }
         return now
     }
 
     /// Returns the monotonic time that drives ``time``, adjusted by the test clock if there is one.
-    private static func counted(_ now: Int64, _ testClock: PlayedTime?) -> Int64 {
+    private static func counted(_ now: Int64, _ testClock: TestClock?) -> Int64 {
         guard let testClock else { return now }
-        return testClock.standsStill ? testClock.moved() : now &+ testClock.moved()
+        return testClock.isFrozen ? testClock.advancedNanoseconds() : now &+ testClock.advancedNanoseconds()
     }
 
-    private var counted: Int64 { Self.counted(Self.monotonicNanoseconds, played) }
+    private var counted: Int64 { Self.counted(Self.monotonicNanoseconds, testClock) }
 
     /// Returns the hybrid clock's reading, which consists of milliseconds since 1970 and a counter.
     package func reading() -> UInt64 { now().hlc }
@@ -93,20 +95,20 @@ package final class ClusterClock: Sendable {
     /// Returns the weight of this peer's clock in a disagreement with another peer. See ``ClusterTime/weight(members:at:)``.
     package func weight(members: Int) -> Int { time.withLock { $0.weight(members: members, at: counted) } }
 
-    /// Compares the local time with the time in another peer's hello. See ``ClusterTime/meet(_:_:weight:members:delay:at:wall:)``.
-    package func meet(_ peer: PeerID, _ reading: UInt64, weight: Int, members: Int, delay: UInt64) -> ClusterTime.Verdict {
+    /// Compares the local time with the time in another peer's hello. See ``ClusterTime/handleHello(_:_:weight:members:delay:at:wall:)``.
+    package func compare(_ peer: PeerID, _ reading: UInt64, weight: Int, members: Int, delay: UInt64) -> ClusterTime.HandshakeResult {
         _ = noteSuspension()
-        return change { $0.meet(peer, reading, weight: weight, members: members, delay: delay, at: counted, wall: wall) }
+        return change { $0.handleHello(peer, reading, weight: weight, members: members, delay: delay, at: counted, wall: wall) }
     }
 
     /// Merges the clock reading of a received frame. Returns `false` if the reading is too far ahead.
-    package func hear(_ reading: UInt64) -> Bool {
-        func isHeard() -> Bool { change { $0.hear(reading, at: counted) } }
+    package func merge(_ reading: UInt64) -> Bool {
+        func isHeard() -> Bool { change { $0.merge(reading, at: counted) } }
         return isHeard() || noteSuspension() && isHeard()
     }
 
-    /// Adopts the cluster's time after this peer's clock lost a comparison. See ``ClusterTime/startOver(at:)``.
-    package func startOver() -> Bool { change { $0.startOver(at: counted) } }
+    /// Adopts the cluster's time after this peer's clock lost a comparison. See ``ClusterTime/restart(at:)``.
+    package func adoptClusterTime() -> Bool { change { $0.restart(at: counted) } }
 
     /// The total nanoseconds for which the host has been suspended, as last observed by ``noteSuspension()``.
     package var suspendedNanoseconds: Int64 { suspended.load(ordering: .relaxed) }
@@ -114,7 +116,7 @@ package final class ClusterClock: Sendable {
     /// Advances the clock by any time that the host was suspended, during which Linux stops the monotonic clock. Called ten times a second.
     /// - Returns: Whether the host was suspended since the last call.
     package func noteSuspension() -> Bool {
-        if played?.standsStill == true { return false }
+        if testClock?.isFrozen == true { return false }
         let now = Self.suspendedNow, before = suspended.load(ordering: .relaxed)
         // The two system clocks are not read atomically, so a small difference does not count as a suspension.
         guard now &- before > 50_000_000, suspended.compareExchange(expected: before, desired: now, ordering: .relaxed).exchanged else {

@@ -71,7 +71,7 @@ extension PeerTransport {
     private static let unsentBytesMax: ChannelOptions.Types.SocketOption.Value = 128 * 1024
 
     /// The milliseconds after which the kernel closes a connection with unacknowledged data. The default is about 15 minutes.
-    private static let unansweredMax: ChannelOptions.Types.SocketOption.Value = 10_000
+    private static let userTimeoutMilliseconds: ChannelOptions.Types.SocketOption.Value = 10_000
 
     /// Sets the socket options. If the system lacks one, gossip is delayed more or a broken link is detected later.
     private static func setLimits(_ channel: any Channel) {
@@ -81,7 +81,7 @@ extension PeerTransport {
         #else
         let name: CInt = 25
         let timeout = ChannelOptions.tcpOption(NIOBSDSocket.Option(rawValue: 18))  // TCP_USER_TIMEOUT, milliseconds
-        try? channel.syncOptions?.setOption(timeout, value: unansweredMax)
+        try? channel.syncOptions?.setOption(timeout, value: userTimeoutMilliseconds)
         #endif
         let option = ChannelOptions.tcpOption(NIOBSDSocket.Option(rawValue: name))  // TCP_NOTSENT_LOWAT
         try? channel.syncOptions?.setOption(option, value: unsentBytesMax)
@@ -95,7 +95,7 @@ extension PeerTransport {
         let deadline = configuration.group.any().now + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
         connect(to: address, within: limit) { channel in
             channel.eventLoop.makeCompletedFuture {
-                guard self.keep(channel) else { throw ChannelError.ioOnClosedChannel }
+                guard self.track(channel) else { throw ChannelError.ioOnClosedChannel }
                 try self.configuration.tls?.secure(channel, isDialer: true)
                 try channel.pipeline.syncOperations.addHandler(
                     PeerChannelHandler(id: id, owner: self, phase: .dialing(handshake), deadline: deadline))
@@ -148,10 +148,10 @@ extension PeerTransport {
             displaced.close(promise: nil)
         }
         channel.closeFuture.whenComplete { _ in self.admission.ended(id) }
-        return keep(channel) ? id : nil
+        return track(channel) ? id : nil
     }
 
-    private func keep(_ channel: any Channel) -> Bool {
+    private func track(_ channel: any Channel) -> Bool {
         let key = ObjectIdentifier(channel)
         let isTracked = state.withLock { state in
             guard !state.isStopped else { return false }
@@ -180,24 +180,24 @@ extension PeerTransport {
         let (membership, hello) = state.withLock { ($0.membership, $0.hello) }
         var current = hello ?? WireHello(record: configuration.record, settings: configuration.settings)
         if let membership { current.record = membership.myRecord }
-        current.clockWeight = clock.weight(members: membersHeard)
+        current.clockWeight = clock.weight(members: recentlyActivePeerCount)
         return current
     }
 
     /// Whether the rate limit allows the listener to perform an X25519 agreement with a client at this IP address.
-    func mayAgree(with host: String) -> Bool { admission.mayAgree(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds) }
+    func mayAgree(with host: String) -> Bool { admission.allowsKeyAgreement(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds) }
 
     /// Records that the listener is answering this hello, so that a dial that reached this process itself can be detected.
     func answering(_ hello: [UInt8]) {
         state.withLock { state in
             guard let own = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
-            state.hellos[own.key]?.isHeard = true
+            state.hellos[own.key]?.wasReceivedLocally = true
         }
     }
 
     /// Whether this process's listener received the dial's hello. A clone has the same ID, but its hellos have different nonces.
-    func hasMetItself(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
-        peer == configuration.handshake.me && state.withLock { $0.hellos[dial]?.isHeard ?? false }
+    func isSelfDial(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
+        peer == configuration.handshake.me && state.withLock { $0.hellos[dial]?.wasReceivedLocally ?? false }
     }
 
     /// Counts an observer until its connection closes. Returns `false` if there are already too many.
@@ -242,17 +242,17 @@ extension PeerTransport {
     func clockSkewed(_ address: PeerAddress) { membership?.handle(.clockSkew(address)) }
 
     /// Compares the peer's clock with the local one, and requests a restart if this peer has to adopt the other's time.
-    func meet(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.Verdict {
-        let verdict = clock.meet(hello.record.id, reading, weight: hello.clockWeight, members: membersHeard, delay: delay)
-        if verdict == .startsOver { timeLossesContinuation.yield() }
+    func meet(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
+        let verdict = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
+        if verdict == .mustRestart { timeLossesContinuation.yield() }
         return verdict
     }
 
     /// The number of peers that share this peer's time: itself and those it heard from recently. 0 for observers, so that none follow them.
-    private var membersHeard: Int {
+    private var recentlyActivePeerCount: Int {
         if isObserver { return 0 }
-        let since = ClusterClock.monotonicNanoseconds - ClusterTime.heardNanoseconds
-        return 1 + directory.all().count { $0.heardNanoseconds > since }
+        let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds
+        return 1 + directory.all().count { $0.lastReceivedNanoseconds > since }
     }
 
     func refusedFrame(_ error: WireError, from connection: PeerConnection?) {

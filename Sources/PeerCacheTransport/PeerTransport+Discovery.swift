@@ -12,18 +12,18 @@ private struct DiscoveryTimeout: Error, CustomStringConvertible {
 extension PeerTransport {
     /// Runs discovery on request, reloads renewed certificates and monitors file descriptors, until cancelled.
     package func run() async {
-        async let renewals: Void? = configuration.tls?.follow()
+        async let renewals: Void? = configuration.tls?.reloadPeriodically()
         async let descriptors: Void = monitorDescriptors()
-        await answerQuestions()
+        await runDiscovery()
         _ = await (renewals, descriptors)
     }
 
-    private func answerQuestions() async {
+    private func runDiscovery() async {
         guard let discovery = configuration.discovery else { return }
         var hasFailed = false
         for await _ in resolutions {
             do {
-                let found = try await withDeadline(configuration.discoveryMax, discovery)
+                let found = try await withDeadline(configuration.discoveryTimeout, discovery)
                 hasFailed = false
                 await confirmAddress(discovered: found)
                 membership?.handle(.discovered(found, failed: false))
@@ -71,7 +71,7 @@ extension PeerTransport {
     /// Runs discovery once before the peer joins. Returns the addresses that were found, even if some lookups failed.
     func initialSeeds() async -> [PeerAddress] {
         guard let discovery = configuration.discovery else { return [] }
-        do { return try await withDeadline(configuration.discoveryMax, discovery) } catch {
+        do { return try await withDeadline(configuration.discoveryTimeout, discovery) } catch {
             return (error as? AddressResolutionError)?.found ?? []
         }
     }

@@ -5,7 +5,7 @@ internal import PeerCacheMembership
 /// Fault injection for tests.
 extension PeerTransport {
     /// Simulates a killed process by closing the listener and all connections without a goodbye. Call ``stop(isLeaving:)`` to clean up.
-    package func die() {
+    package func simulateCrash() {
         let (listener, children) = state.withLock { state in
             state.isStopped = true
             return (state.listener, Array(state.children.values))

@@ -15,7 +15,7 @@ package struct BindError: Error, Sendable {
 }
 
 /// An error thrown if a transport is started on event loops that have been shut down.
-package struct EventLoopsEnded: Error, Sendable, CustomStringConvertible {
+package struct EventLoopShutDownError: Error, Sendable, CustomStringConvertible {
     package var description: String { "eventLoopGroup has been shut down; shut it down only after the peer has stopped" }
 }
 
@@ -36,8 +36,8 @@ package final class PeerTransport: Sendable {
     let resolutions: AsyncStream<Void>
     private let resolutionsContinuation: AsyncStream<Void>.Continuation
     /// Yields when this peer must adopt the cluster's time, which is behind its own. The peer must then stop, call
-    /// ``ClusterClock/startOver()``, and restart with no data and a new ID.
-    package let timeLosses: AsyncStream<Void>
+    /// ``ClusterClock/adoptClusterTime()``, and restart with no data and a new ID.
+    package let clockResets: AsyncStream<Void>
     let timeLossesContinuation: AsyncStream<Void>.Continuation
 
     /// Receives every membership event in order, on the membership's event loop and with no lock held. It must not block. The second
@@ -45,10 +45,10 @@ package final class PeerTransport: Sendable {
     package typealias EventHandler = @Sendable (MembershipEvent, _ view: () -> MembershipView?) -> Void
 
     /// Receives the outcome of each dial and connection as it is reported to the membership protocol. Used by tests.
-    package typealias EvidenceHandler = @Sendable (ConnectionID, GossipMachine.Evidence) -> Void
+    package typealias EvidenceHandler = @Sendable (ConnectionID, GossipMachine.ConnectionOutcome) -> Void
 
     struct State {
-        var membership: MembershipShell?
+        var membership: MembershipDriver?
         var listener: (any Channel)?
         var children: [ObjectIdentifier: any Channel] = [:]
         var hello: WireHello?
@@ -72,7 +72,7 @@ package final class PeerTransport: Sendable {
     struct OwnHello {
         var bytes: [UInt8]
         /// Whether this process's own listener has received the hello.
-        var isHeard = false
+        var wasReceivedLocally = false
     }
     let state = Lock(State())
     let admission = HandshakeAdmission()
@@ -91,7 +91,7 @@ package final class PeerTransport: Sendable {
         self.onEvidence = onEvidence
         (views, viewsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
         (resolutions, resolutionsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
-        (timeLosses, timeLossesContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+        (clockResets, timeLossesContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     }
 
     package var counts: TransportCounts { countsState.withLock { $0 } }
@@ -103,7 +103,7 @@ package final class PeerTransport: Sendable {
     package var healthScore: Int { membership?.healthScore ?? 0 }
 
     /// The reason why this peer should not yet assume that it is alone, or `nil` if it knows other members or may assume so.
-    package var solitude: Solitude? { configuration.discovery == nil ? nil : membership?.solitude }
+    package var solitude: BootstrapStatus? { configuration.discovery == nil ? nil : membership?.solitude }
 
     /// Whether this peer may not have found its cluster yet.
     package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }
@@ -114,7 +114,7 @@ package final class PeerTransport: Sendable {
     /// - Throws: ``BindError``, or another error if the event loops have been shut down or this peer's record is invalid.
     /// - Returns: The address that other peers dial. An observer does not listen, so its address is a placeholder.
     package func start() async throws -> PeerAddress {
-        guard await configuration.group.next().perform({}) else { throw EventLoopsEnded() }
+        guard await configuration.group.next().perform({}) else { throw EventLoopShutDownError() }
         let listener = isObserver ? nil : try await bind()
         // The wire format requires an address, but an observer's is never used.
         var address = PeerAddress(host: configuration.bind.host, port: 1)
@@ -128,7 +128,7 @@ package final class PeerTransport: Sendable {
             try? await listener?.close()
             throw error
         }
-        let membership = MembershipShell(machine: machine, loop: configuration.group.next(), transport: self)
+        let membership = MembershipDriver(machine: machine, loop: configuration.group.next(), transport: self)
         state.withLock { state in
             state.membership = membership
             state.listener = listener
@@ -176,7 +176,7 @@ package final class PeerTransport: Sendable {
     /// Syncs member lists with a peer, typically because the two disagree about a key's placement.
     package func synchronize(with peer: PeerID) { membership?.handle(.command(.sync(with: peer))) }
 
-    var membership: MembershipShell? { state.withLock { $0.membership } }
+    var membership: MembershipDriver? { state.withLock { $0.membership } }
 }
 
 // MARK: Membership effects

@@ -28,7 +28,7 @@ package struct TransportConfiguration: Sendable {
     /// The regions that have their own clusters, whose peers must not join this one.
     package var otherRegions: Set<String> = []
     /// The timeout for discovery, after which it is cancelled and retried later.
-    package var discoveryMax: Duration = .seconds(10)
+    package var discoveryTimeout: Duration = .seconds(10)
     package var limits = ConnectionLimits()
     /// The maximum number of concurrent observer connections. Further ones are refused.
     package var observersMax = 256
@@ -57,12 +57,12 @@ package struct ConnectionLimits: Sendable {
     /// The maximum bytes of large values being sent at a time. Further values wait.
     package var largeBytesMax = 16 * 1024 * 1024
     /// A connection that could not send anything for this long is closed.
-    package var stalledMax: Duration = .seconds(5)
+    package var writeTimeout: Duration = .seconds(5)
     /// How long a connection may stay open after a goodbye, so that pending data is sent and the peer can read it and close too.
-    package var goodbyeMax: Duration = .seconds(2)
+    package var goodbyeTimeout: Duration = .seconds(2)
     /// A peer that sends nothing for this long is unresponsive, and the requests sent to it before then fail. A liveness probe is sent
     /// before half of this time has passed.
-    package var silentMax: Duration = .milliseconds(Int64(WireLimits.silentMilliseconds))
+    package var unresponsiveTimeout: Duration = .milliseconds(Int64(WireLimits.unresponsiveMilliseconds))
     /// The maximum number of chunked requests being assembled at a time.
     package var assembliesMax = 256
     /// The maximum bytes of chunked values being assembled at a time. It must be at least ``largeBytesMax`` plus one value, or the receiver

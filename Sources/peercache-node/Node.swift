@@ -31,7 +31,7 @@ struct Node: Sendable {
     /// Runs the node until SIGTERM or SIGINT, and then hands off its data to the other peers.
     func run() async throws {
         // The peer comes first, so that it stops last.
-        let services = ([peer, redis, Greeting(node: self)] as [any Service]).map {
+        let services = ([peer, redis, StartupLogger(node: self)] as [any Service]).map {
             ServiceGroupConfiguration.ServiceConfiguration(
                 service: $0, successTerminationBehavior: .gracefullyShutdownGroup, failureTerminationBehavior: .gracefullyShutdownGroup)
         }
@@ -42,9 +42,9 @@ struct Node: Sendable {
 }
 
 /// Logs the node's addresses and the peers that it has found. If startup is slow, it also logs why the node is not ready.
-private struct Greeting: Service {
+private struct StartupLogger: Service {
     let node: Node
-    private static let patience = Duration.seconds(10)
+    private static let warningInterval = Duration.seconds(10)
 
     func run() async throws {
         let peer = node.peer
@@ -61,7 +61,7 @@ private struct Greeting: Service {
             var lastWarning = clock.now
             while !peer.readiness.isReady {
                 try await Task.sleep(for: .milliseconds(100))
-                guard clock.now - lastWarning > Self.patience else { continue }
+                guard clock.now - lastWarning > Self.warningInterval else { continue }
                 lastWarning = clock.now
                 let reasons = OptionNames.replacingProperties(in: peer.readiness.reasons.joined(separator: "; "))
                 node.logger.warning("Node is not ready yet", metadata: ["reasons": "\(reasons)"])

@@ -10,18 +10,20 @@ extension Settings {
         get throws(PeerCacheError) {
             let configuration = try CachePeerConfiguration(self)
             if configuration.role == .observer, text("peers") == nil, text("dns") == nil {
-                throw Self.problem("a proxy stores no data, so it needs peers. Set \(spelled("peers")) or \(spelled("dns"))")
+                throw Self.configurationError(
+                    "a proxy stores no data, so it needs peers. Set \(displayName("peers")) or \(displayName("dns"))")
             }
             let host = configuration.bind.host
             guard configuration.security != nil || Self.isLoopback(host) else {
-                throw Self.problem(
+                throw Self.configurationError(
                     "\(host) is not a loopback address, but no secret is set. Write one to a file (openssl rand -hex 32) and pass it "
-                        + "to all peers with \(spelled("secretFile")), use TLS (\(spelled("tlsCertificate"))), or bind to 127.0.0.1")
+                        + "to all peers with \(displayName("secretFile")), use TLS (\(displayName("tlsCertificate"))), or bind to 127.0.0.1"
+                )
             }
             if let admin = configuration.admin, admin.token == nil, !Self.isLoopback(admin.host) {
-                throw Self.problem(
+                throw Self.configurationError(
                     "the admin page at \(admin.host) is exposed to other machines, but no token is set. Write one to a file "
-                        + "(openssl rand -hex 16) and pass it with \(spelled("adminTokenFile")); or use 127.0.0.1")
+                        + "(openssl rand -hex 16) and pass it with \(displayName("adminTokenFile")); or use 127.0.0.1")
             }
             return configuration
         }
@@ -30,13 +32,14 @@ extension Settings {
     /// Creates the port that Redis clients connect to.
     func redisPort(_ peer: CachePeer) throws -> RedisPort {
         guard let address = try endpoint("redis") else {
-            throw Self.problem("\(spelled("redis")) is missing. Set it to the address for Redis clients, for example 127.0.0.1:6379")
+            throw Self.configurationError(
+                "\(displayName("redis")) is missing. Set it to the address for Redis clients, for example 127.0.0.1:6379")
         }
         let password = try secret("redisPassword", byteOrderMark: .tolerated)
         guard password != nil || Self.isLoopback(address.host) else {
-            throw Self.problem(
+            throw Self.configurationError(
                 "the Redis port at \(address.host) is exposed to other machines, but no password is set. Write one to a file "
-                    + "(openssl rand -hex 16) and pass it with \(spelled("redisPasswordFile")); or use 127.0.0.1")
+                    + "(openssl rand -hex 16) and pass it with \(displayName("redisPasswordFile")); or use 127.0.0.1")
         }
         var options = CacheOptions(ttl: try duration("ttl"), keysAreSecret: try flag("hideKeys"))
         if let copies = try number("copies", 1...7) { options.copies = copies }
@@ -51,7 +54,7 @@ extension Settings {
             if Int(text) != nil, let count = try number("databases", 1...1024) { return (0..<count).map { "redis-\($0)" } }
             let names = identifiers("databases")
             guard names.allSatisfy({ 1...128 ~= $0.utf8.count }) else {
-                throw wrong("databases", "use comma-separated cache names of 1...128 bytes, or the number of databases")
+                throw invalidValueError("databases", "use comma-separated cache names of 1...128 bytes, or the number of databases")
             }
             return names
         }
@@ -61,7 +64,7 @@ extension Settings {
         get throws(PeerCacheError) {
             guard let text = text("logLevel") else { return .info }
             guard let level = Logger.Level(rawValue: text.lowercased()) else {
-                throw wrong("logLevel", "use trace, debug, info, notice, warning, error or critical")
+                throw invalidValueError("logLevel", "use trace, debug, info, notice, warning, error or critical")
             }
             return level
         }
@@ -76,11 +79,11 @@ extension Settings {
             let digits = rest.prefix { $0.isASCII && $0.isNumber }
             rest = rest.dropFirst(digits.count)
             guard let count = Int(digits), count < 1 << 32, let unit = rest.popFirst().flatMap({ units[$0] }) else {
-                throw wrong(name, "use a number followed by s, m, h or d, for example 90s, 10m or 1h30m")
+                throw invalidValueError(name, "use a number followed by s, m, h or d, for example 90s, 10m or 1h30m")
             }
             seconds += count * unit
         }
-        guard (1...4 * 365 * 86_400).contains(seconds) else { throw wrong(name, "use 1s to 1460d") }
+        guard (1...4 * 365 * 86_400).contains(seconds) else { throw invalidValueError(name, "use 1s to 1460d") }
         return .seconds(seconds)
     }
 

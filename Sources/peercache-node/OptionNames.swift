@@ -35,9 +35,10 @@ enum OptionNames {
         let subject: String
         if Settings.names.contains(setting + "File") {
             subject =
-                settings.text(setting + "File") == nil ? Settings.variable(setting) : "The content of \(settings.spelled(setting + "File"))"
+                settings.text(setting + "File") == nil
+                ? Settings.variable(setting) : "The content of \(settings.displayName(setting + "File"))"
         } else {
-            subject = settings.spelled(setting)
+            subject = settings.displayName(setting)
         }
         return subject + message.dropFirst(prefix.count)
     }

@@ -16,9 +16,9 @@ enum ClusterFixture: String, CaseIterable, Sendable {
         case .fifty: return cluster(50)
         case .dead:
             var status = cluster(5)
-            status.members[2].lose(cause: .crashed, seconds: 34)
+            status.members[2].markDead(cause: .crashed, seconds: 34)
             for index in [0, 1] {
-                status.members[index].told { status in
+                status.members[index].updateStatus { status in
                     status.reasons = ["1092 slots are being gathered"]
                     status.unsettled = 1092
                 }
@@ -27,24 +27,24 @@ enum ClusterFixture: String, CaseIterable, Sendable {
         case .deploy:
             var status = cluster(12)
             status.members[4].status = .leaving
-            status.members[4].told { $0.owed = 1200 }
+            status.members[4].updateStatus { $0.owed = 1200 }
             status.members[5].status = .left
-            status.members[5].told = nil
-            status.members[5].goneSeconds = 40
-            status.members[11].told { status in
+            status.members[5].reported = nil
+            status.members[5].secondsSinceDeparture = 40
+            status.members[11].updateStatus { status in
                 (status.reasons, status.unsettled, status.seconds) = (["1365 slots are being gathered"], 1365, 8)
                 (status.storeBytes, status.entries) = (status.storeBytes / 12, status.entries / 12)
             }
             return status
         case .divided:
             var status = cluster(6)
-            for index in 3..<6 { status.members[index].told { $0.digest = "77aa12ee01c3f5d0" } }
+            for index in 3..<6 { status.members[index].updateStatus { $0.digest = "77aa12ee01c3f5d0" } }
             return status
         case .alone: return cluster(1)
         case .empty:
             var status = cluster(3)
             for index in status.members.indices {
-                status.members[index].told { status in
+                status.members[index].updateStatus { status in
                     (status.caches, status.hotKeys, status.readTrend, status.loadTrend) = ([], [], [], [])
                     (status.storeBytes, status.entries) = (65_536, 0)
                 }
@@ -57,7 +57,7 @@ enum ClusterFixture: String, CaseIterable, Sendable {
             status.members[1].name = "shop-frontend-7d9c5bfb8f-x2x9k.production.eu-central-1.internal"
             status.members[2].name = "\u{202E}desrever"
             status.members[3].name = ""
-            status.members[0].told { status in
+            status.members[0].updateStatus { status in
                 status.caches[0].name = "products-by-category-and-region-and-currency-v2-with-a-name-of-nearly-a-hundred-bytes-in-all"
                 status.caches[1].name = "<img src=x onerror=alert(1)>"
                 status.hotKeys[0].key = "https://shop.example/products?category=lamps&sort=price&page=…"
@@ -65,9 +65,9 @@ enum ClusterFixture: String, CaseIterable, Sendable {
             return status
         case .failing:
             var status = cluster(8)
-            status.members[2].lose(cause: .crashed, seconds: 34)
+            status.members[2].markDead(cause: .crashed, seconds: 34)
             for index in status.members.indices {
-                status.members[index].told { status in
+                status.members[index].updateStatus { status in
                     for cache in 0..<2 {
                         status.caches[cache].loadErrors = status.caches[cache].loads / 3
                         status.caches[cache].failure = .init(
@@ -79,7 +79,7 @@ enum ClusterFixture: String, CaseIterable, Sendable {
         case .advised:
             var status = cluster(3)
             for index in status.members.indices {
-                status.members[index].told { status in
+                status.members[index].updateStatus { status in
                     (status.storeBytes, status.hitsLostByHalf, status.hitsGainedByDouble) = (status.storeLimit, 9_000, 14_000)
                     status.caches[0].misses += 20_000
                     status.caches[1].costs = .init(readSeconds: 900, loadSeconds: 4, isUseless: true)
@@ -91,9 +91,9 @@ enum ClusterFixture: String, CaseIterable, Sendable {
             var status = cluster(3)
             status.memorySetting = "--memory"
             for index in status.members.indices {
-                status.members[index].told { status in
+                status.members[index].updateStatus { status in
                     status.caches = (0..<16).map { number in
-                        var cache = PeerStatus.Cache.made(
+                        var cache = PeerStatus.Cache.sample(
                             "redis-\(number)", reads: number == 5 ? 9_000 : 0, near: 0, loads: 0, entries: number == 5 ? 800 : 0, size: 300)
                         (cache.hasLoader, cache.isIrreplaceable, cache.evictions) = (false, false, number == 5 && index == 1 ? 420 : 0)
                         return cache
@@ -107,7 +107,7 @@ enum ClusterFixture: String, CaseIterable, Sendable {
         case .full:
             var status = cluster(3)
             for index in status.members.indices {
-                status.members[index].told { status in
+                status.members[index].updateStatus { status in
                     (status.storeBytes, status.evictions) = (status.storeLimit, 30_000)
                     let writes = status.caches[1].misses + 60_000
                     (status.caches[1].near, status.caches[1].own, status.caches[1].peer, status.caches[1].misses) = (0, 100, 200, writes)
@@ -127,11 +127,11 @@ enum ClusterFixture: String, CaseIterable, Sendable {
         let members = (0..<count).map { index -> ClusterStatus.Member in
             let id = PeerID(high: UInt64(index + 1) &* 0x9E37_79B9_7F4A_7C15, low: UInt64(index + 1)).description
             let address = "10.0.\(index / 16).\(10 + index):7600", zone = ["eu-1a", "eu-1b", "eu-1c"][index % 3]
-            let users = PeerStatus.Cache.made(
+            let users = PeerStatus.Cache.sample(
                 "users", reads: about(90_000), near: 0.71, loads: 0.012, entries: Int(about(41_000)), size: 420)
-            let products = PeerStatus.Cache.made(
+            let products = PeerStatus.Cache.sample(
                 "products", reads: about(38_000), near: 0.42, loads: 0.031, entries: Int(about(90_000)), size: 1100)
-            let sessions = PeerStatus.Cache.made(
+            let sessions = PeerStatus.Cache.sample(
                 "sessions", reads: about(12_000), near: 0, loads: 0, entries: Int(about(18_000)), size: 260)
             let told = PeerStatus(
                 id: id, name: "web-\(index + 1)", zone: zone, address: address, seconds: 96_000, reasons: [], digest: "1f00c4d2a9b37e55",
@@ -148,14 +148,14 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                 readTrend: (0..<60).map { UInt64(about(23_000 + 60 * Double($0))) }, loadTrend: (0..<60).map { _ in UInt64(about(360)) })
             return ClusterStatus.Member(
                 id: id, name: told.name, address: address, zone: zone, status: .alive, seconds: 96_000, ownedSlots: told.ownedSlots,
-                told: told)
+                reported: told)
         }
         return ClusterStatus(cluster: "shop", me: members[0].id, members: members)
     }
 }
 
 extension PeerStatus.Cache {
-    fileprivate static func made(_ name: String, reads: Double, near: Double, loads: Double, entries: Int, size: Int) -> Self {
+    fileprivate static func sample(_ name: String, reads: Double, near: Double, loads: Double, entries: Int, size: Int) -> Self {
         var durations = [UInt64](repeating: 0, count: DurationBuckets.calls.labels.count)
         for (index, share) in [0.31, 0.44, 0.17, 0.05, 0.02, 0.006, 0.003, 0.001].enumerated() {
             durations[index] = UInt64(reads * (1 - near) * share)
@@ -171,13 +171,13 @@ extension PeerStatus.Cache {
 }
 
 extension ClusterStatus.Member {
-    mutating func told(_ change: (inout PeerStatus) -> Void) {
-        guard var status = told else { return }
+    mutating func updateStatus(_ change: (inout PeerStatus) -> Void) {
+        guard var status = reported else { return }
         change(&status)
-        told = status
+        reported = status
     }
 
-    mutating func lose(cause: DeathCause, seconds: Int) {
-        (status, self.cause, goneSeconds, told, ownedSlots) = (.dead, cause, seconds, nil, 0)
+    mutating func markDead(cause: DeathCause, seconds: Int) {
+        (status, self.cause, secondsSinceDeparture, reported, ownedSlots) = (.dead, cause, seconds, nil, 0)
     }
 }

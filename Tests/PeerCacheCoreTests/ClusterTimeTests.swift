@@ -28,22 +28,22 @@ import PeerCacheTestTraits
         func milliseconds(at now: Int64) -> Int64 { Int64(time.reading(at: now) >> 16) - Int64(ClusterTimeTests.wall) - now / 1_000_000 }
 
         /// Processes another peer's hello, and moves this peer's time backwards if that is required.
-        mutating func meet(_ other: Peer, at now: Int64) -> ClusterTime.Verdict {
+        mutating func meet(_ other: Peer, at now: Int64) -> ClusterTime.HandshakeResult {
             let wall = wall + UInt64(now / 1_000_000)
-            let verdict = time.meet(
+            let verdict = time.handleHello(
                 other.id, other.time.reading(at: now), weight: other.time.weight(members: other.members, at: now), members: members,
                 at: now,
                 wall: { wall })
-            if verdict == .startsOver {
+            if verdict == .mustRestart {
                 startsOver += 1
-                expect(time.startOver(at: now), true)
+                expect(time.restart(at: now), true)
             }
             return verdict
         }
     }
 
     /// Exchanges two hellos that were sent at the same moment.
-    private static func meet(_ one: inout Peer, _ other: inout Peer, at now: Int64) -> [ClusterTime.Verdict] {
+    private static func meet(_ one: inout Peer, _ other: inout Peer, at now: Int64) -> [ClusterTime.HandshakeResult] {
         let before = one
         return [one.meet(other, at: now), other.meet(before, at: now)]
     }
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
         #expect(time.reading(at: 90 * Self.second) >> 16 == Self.wall + 90_000)
         time.skip(milliseconds: 5000)
         #expect(time.reading(at: 90 * Self.second) >> 16 == Self.wall + 95_000)
-        expect(time.startOver(at: 0), false)
+        expect(time.restart(at: 0), false)
     }
 
     @Test func newcomerAdoptsTimeOfRunningPeer() {
@@ -62,7 +62,7 @@ import PeerCacheTestTraits
             for members in [1, 5] {
                 var running = Peer(1, members: members), newcomer = Peer(2, ahead: ahead, hasJustStarted: true)
                 let verdicts = Self.meet(&running, &newcomer, at: Self.second)
-                #expect(verdicts == (ahead > 0 ? [.refused, .startsOver] : [.accepted, .accepted]))
+                #expect(verdicts == (ahead > 0 ? [.rejected, .mustRestart] : [.accepted, .accepted]))
                 #expect([running, newcomer].map { $0.milliseconds(at: Self.second) } == [0, 0], "\(ahead) ms ahead")
             }
         }
@@ -115,7 +115,7 @@ import PeerCacheTestTraits
         for ahead in [-60_000, 60_000] as [Int64] {
             var right = Peer(1), wrong = Peer(2, ahead: ahead)
             wrong.wall = UInt64(Int64(Self.wall) + ahead)
-            for round in 0...10 { #expect(Self.meet(&right, &wrong, at: Int64(round) * 5 * Self.second) == [.refused, .refused]) }
+            for round in 0...10 { #expect(Self.meet(&right, &wrong, at: Int64(round) * 5 * Self.second) == [.rejected, .rejected]) }
             wrong.wall = Self.wall
             _ = Self.meet(&right, &wrong, at: 55 * Self.second)
             #expect([right, wrong].map { $0.milliseconds(at: 55 * Self.second) } == [0, 0])
@@ -126,22 +126,22 @@ import PeerCacheTestTraits
     @Test func peerThatIsSlightlyBehindCatchesUpGradually() {
         var time = ClusterTime(now: 0, wallMilliseconds: Self.wall)
         for second in 1...100 as ClosedRange<Int64> {
-            expect(time.hear((Self.wall + 8000 + UInt64(second) * 1000) << 16, at: second * Self.second), true)
+            expect(time.merge((Self.wall + 8000 + UInt64(second) * 1000) << 16, at: second * Self.second), true)
         }
         #expect(time.offset == Int64(Self.wall) + 100)
         #expect(time.reading(at: 100 * Self.second) >> 16 == Self.wall + 108_000, "stamps are above what was heard")
-        expect(time.hear((Self.wall + 200_000) << 16, at: 100 * Self.second), false)
+        expect(time.merge((Self.wall + 200_000) << 16, at: 100 * Self.second), false)
     }
 
     @Test func extremeReadingsAndWeightsAreHarmless() {
         var time = ClusterTime(now: 0, wallMilliseconds: Self.wall, ageMilliseconds: 3_600_000)
         let id = PeerID(high: 1, low: 1)
-        expect(time.meet(id, 0, weight: 0, members: 1, at: 0, wall: { 0 }), .accepted)
-        expect(time.hear(.max, at: 0), false)
-        expect(time.meet(id, .max, weight: .max, members: 1, at: 0, wall: { .max }), .refused)
+        expect(time.handleHello(id, 0, weight: 0, members: 1, at: 0, wall: { 0 }), .accepted)
+        expect(time.merge(.max, at: 0), false)
+        expect(time.handleHello(id, .max, weight: .max, members: 1, at: 0, wall: { .max }), .rejected)
         #expect(time.reading(at: 0) >> 16 == Self.wall)
         var newcomer = ClusterTime(now: 0, wallMilliseconds: Self.wall)
-        _ = newcomer.meet(id, .max, weight: .max, members: 1, at: 0, wall: { .max })
+        _ = newcomer.handleHello(id, .max, weight: .max, members: 1, at: 0, wall: { .max })
         let minted = newcomer.mint(above: .max, at: Self.second)
         #expect(minted > 0)
     }

@@ -9,59 +9,59 @@ import PeerCacheTestTraits
 
 /// Tests the outbox, which queues changes until their destination has acknowledged them.
 @Suite(.parallel) struct OutboxTests {
-    private func key(_ number: Int, cache: UInt16 = 0) -> HeldKey { HeldKey(cache: CacheIndex(cache), bytes: Array("\(number)".utf8)) }
+    private func key(_ number: Int, cache: UInt16 = 0) -> OwnedKey { OwnedKey(cache: CacheIndex(cache), bytes: Array("\(number)".utf8)) }
     private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
 
     @Test func keyIsCoveredUntilItsLastChangeIsAcknowledged() {
         var outbox = Outbox(bytesMax: 10_000)
-        outbox.note(key(1), hash: 1, stamp(1))
-        let first = outbox.take()
-        outbox.note(key(1), hash: 1, stamp(2))
-        let none = outbox.take()
+        outbox.enqueue(key(1), hash: 1, stamp(1))
+        let first = outbox.nextBatch()
+        outbox.enqueue(key(1), hash: 1, stamp(2))
+        let none = outbox.nextBatch()
         #expect(first.changes.map(\.key) == [key(1)] && none.isEmpty)  // The key's first change is still in flight.
-        _ = outbox.told(first)
+        _ = outbox.acknowledge(first)
         #expect(outbox.covers(key(1)))
-        let second = outbox.take()
+        let second = outbox.nextBatch()
         #expect(second.changes.map(\.stamp) == [stamp(2)])
-        _ = outbox.told(second)
+        _ = outbox.acknowledge(second)
         #expect(!outbox.covers(key(1)) && outbox.isEmpty)
     }
 
     /// Until a write is stored, the store still has the old value, which would be sent instead.
     @Test func writeIsSentOnlyAfterItIsStored() {
         var outbox = Outbox(bytesMax: 10_000)
-        outbox.note(key(1), hash: 1, stamp(1), isBegun: true)
-        outbox.note(key(1), hash: 1, stamp(2), isBegun: true)
-        let none = outbox.take()
+        outbox.enqueue(key(1), hash: 1, stamp(1), isBegun: true)
+        outbox.enqueue(key(1), hash: 1, stamp(2), isBegun: true)
+        let none = outbox.nextBatch()
         outbox.stored(key(1))
-        let stillNone = outbox.take()
+        let stillNone = outbox.nextBatch()
         #expect(none.isEmpty && stillNone.isEmpty && outbox.covers(key(1)))
         outbox.stored(key(1))
-        let batch = outbox.take()
+        let batch = outbox.nextBatch()
         #expect(batch.changes.map(\.stamp) == [stamp(2)])
         // A write that begins while a batch is in flight goes into a later batch.
-        outbox.note(key(1), hash: 1, stamp(3), isBegun: true)
-        _ = outbox.told(batch)
-        let early = outbox.take()
+        outbox.enqueue(key(1), hash: 1, stamp(3), isBegun: true)
+        _ = outbox.acknowledge(batch)
+        let early = outbox.nextBatch()
         outbox.stored(key(1))
-        let last = outbox.take()
+        let last = outbox.nextBatch()
         #expect(early.isEmpty && last.changes.map(\.stamp) == [stamp(3)])
-        _ = outbox.told(last)
+        _ = outbox.acknowledge(last)
         #expect(outbox.isEmpty)
     }
 
     @Test func unacknowledgedBatchIsSentAgain() {
         var outbox = Outbox(bytesMax: 1_000_000)
-        for number in 0..<300 { outbox.note(key(number), hash: 1, stamp(UInt64(number + 1))) }
-        var acknowledged: Set<HeldKey> = [], isLost = true
-        while case let batch = outbox.take(), !batch.isEmpty {
+        for number in 0..<300 { outbox.enqueue(key(number), hash: 1, stamp(UInt64(number + 1))) }
+        var acknowledged: Set<OwnedKey> = [], isLost = true
+        while case let batch = outbox.nextBatch(), !batch.isEmpty {
             #expect(batch.changes.count <= Outbox.batchMax)
             if isLost {
-                outbox.putBack(batch)
+                outbox.requeue(batch)
             } else {
                 #expect(acknowledged.isDisjoint(with: batch.changes.map(\.key)))
                 acknowledged.formUnion(batch.changes.map(\.key))
-                _ = outbox.told(batch)
+                _ = outbox.acknowledge(batch)
             }
             isLost.toggle()
         }
@@ -71,29 +71,29 @@ import PeerCacheTestTraits
     @Test func tooManyKeysCollapseIntoOneClearPerCache() {
         var outbox = Outbox(bytesMax: 10_000)
         var number = 0
-        while outbox.note(key(number, cache: UInt16(number % 2)), hash: 1, stamp(UInt64(number + 1))) { number += 1 }
+        while outbox.enqueue(key(number, cache: UInt16(number % 2)), hash: 1, stamp(UInt64(number + 1))) { number += 1 }
         #expect(10...100 ~= number)
         #expect(outbox.covers(key(9999)) && outbox.covers(key(9999, cache: 1)) && !outbox.covers(key(9999, cache: 2)))
-        let batch = outbox.take()
-        #expect(Set(batch.floors.map(\.cache)) == [CacheIndex(0), CacheIndex(1)] && batch.changes.isEmpty)
-        #expect(batch.floors.allSatisfy { $0.stamp == stamp(UInt64(number + 1)) })
-        _ = outbox.told(batch)
+        let batch = outbox.nextBatch()
+        #expect(Set(batch.clears.map(\.cache)) == [CacheIndex(0), CacheIndex(1)] && batch.changes.isEmpty)
+        #expect(batch.clears.allSatisfy { $0.stamp == stamp(UInt64(number + 1)) })
+        _ = outbox.acknowledge(batch)
         #expect(outbox.isEmpty)
     }
 
     @Test func clearKeepsLaterChanges() {
         var outbox = Outbox(bytesMax: 10_000)
-        outbox.note(key(1), hash: 1, stamp(1))
-        outbox.note(key(2), hash: 1, stamp(5))
+        outbox.enqueue(key(1), hash: 1, stamp(1))
+        outbox.enqueue(key(2), hash: 1, stamp(5))
         outbox.clear(CacheIndex(0), upTo: stamp(3))
-        let clearBatch = outbox.take()
-        #expect(clearBatch.floors.count == 1 && clearBatch.changes.isEmpty)
+        let clearBatch = outbox.nextBatch()
+        #expect(clearBatch.clears.count == 1 && clearBatch.changes.isEmpty)
         outbox.clear(CacheIndex(0), upTo: stamp(4))
-        _ = outbox.told(clearBatch)
+        _ = outbox.acknowledge(clearBatch)
         #expect(outbox.covers(key(1)))  // The second clear is still pending.
-        _ = outbox.told(outbox.take())
+        _ = outbox.acknowledge(outbox.nextBatch())
         #expect(!outbox.covers(key(1)) && outbox.covers(key(2)))
-        let rest = outbox.take()
+        let rest = outbox.nextBatch()
         #expect(rest.changes.map(\.key) == [key(2)])
     }
 
@@ -102,14 +102,14 @@ import PeerCacheTestTraits
         let calls = Lock(0)
         let waiter: Outbox.Waiter = { calls.withLock { $0 += 1 } }
         var waits = [outbox.wait(for: key(1), waiter)]
-        outbox.note(key(1), hash: 1, stamp(1))
+        outbox.enqueue(key(1), hash: 1, stamp(1))
         waits.append(outbox.wait(for: key(1), waiter))
-        let batch = outbox.take()
+        let batch = outbox.nextBatch()
         waits.append(outbox.wait(for: key(1), waiter))
         #expect(waits == [false, true, true])
-        for waiter in outbox.told(batch) { waiter() }
+        for waiter in outbox.acknowledge(batch) { waiter() }
         #expect(calls.withLock { $0 } == 2)
-        outbox.note(key(1), hash: 1, stamp(2))
+        outbox.enqueue(key(1), hash: 1, stamp(2))
         waits = [outbox.wait(for: key(1), waiter)]
         // If a pending clear covers the key, its waiters wait for that clear.
         outbox.clear(CacheIndex(0), upTo: stamp(3))
@@ -128,11 +128,11 @@ import PeerCacheTestTraits
         var link = TierLink(), now: Int64 = 0, backoffs: [Int64] = []
         #expect(!link.isUp)
         for _ in 0..<8 {
-            let connects = [link.connects(at: now), link.connects(at: now)]
+            let connects = [link.beginConnecting(at: now), link.beginConnecting(at: now)]
             #expect(connects == [true, false])
             link.failed(at: now, jitter: 0.999)
             let began = now
-            while !link.connects(at: now) { now += second / 100 }
+            while !link.beginConnecting(at: now) { now += second / 100 }
             backoffs.append(now - began)
             // A brief connection does not reset the backoff.
             link.connected(at: now)
@@ -141,27 +141,28 @@ import PeerCacheTestTraits
             now += 3 * second
         }
         #expect(
-            backoffs == backoffs.sorted() && backoffs[0] <= TierLink.pauseMin && backoffs[7] <= TierLink.pauseMax && backoffs[7] > second)
-        _ = link.connects(at: now)
+            backoffs == backoffs.sorted() && backoffs[0] <= TierLink.minBackoff && backoffs[7] <= TierLink.maxBackoff
+                && backoffs[7] > second)
+        _ = link.beginConnecting(at: now)
         link.connected(at: now)
         now += 10 * second
         link.failed(at: now, jitter: 0.999)
-        let connects = link.connects(at: now + TierLink.pauseMin)
+        let connects = link.beginConnecting(at: now + TierLink.minBackoff)
         #expect(connects)
     }
 
     @Test func outageIsReportedForAMinuteAfterRecovery() {
         var link = TierLink()
-        _ = link.connects(at: 0)
+        _ = link.beginConnecting(at: 0)
         link.connected(at: 0)
         #expect(link.outage(at: 5 * second) == nil)
         link.failed(at: 10 * second, jitter: 0)
         #expect(link.outage(at: 500 * second) == 10 * second)
-        _ = link.connects(at: 500 * second)
+        _ = link.beginConnecting(at: 500 * second)
         link.connected(at: 500 * second)
         // A failure shortly after the recovery belongs to the same outage.
         link.failed(at: 520 * second, jitter: 0)
-        _ = link.connects(at: 530 * second)
+        _ = link.beginConnecting(at: 530 * second)
         link.connected(at: 530 * second)
         #expect(link.outage(at: 589 * second) == 10 * second && link.outage(at: 591 * second) == nil)
     }

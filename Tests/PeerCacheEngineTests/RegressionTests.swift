@@ -47,7 +47,7 @@ import PeerCacheTestTraits
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
-            try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)]) { $0.leaveGrace = .zero }) { second in
+            try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)]) { $0.leaveGrace = .zero }) { second in
                 let cache = second.cache("c", key: Int.self, value: String.self, options: options)
                 try await eventually("two members") {
                     (peers + [second]).allSatisfy { $0.snapshot().memberCount == 2 && $0.readiness.isReady }
@@ -71,12 +71,12 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            let (core, hash) = (peers[0].cluster, new.core.hash)
+            let (core, hash) = (peers[0].cluster, new.untyped.hash)
             let key = try #require((0..<100).first { core.table.routing.owner(hash($0.keyBytes)) == core.me })
             try await new.set(key, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
             #expect(peers[1].snapshot().slotsUnsettled == 0)
-            let ackedKey = try #require((0..<100).first { core.table.routing.owner(acked.core.hash($0.keyBytes)) == core.me })
+            let ackedKey = try #require((0..<100).first { core.table.routing.owner(acked.untyped.hash($0.keyBytes)) == core.me })
             try await acked.set(ackedKey, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
             #expect(peers[1].snapshot().slotsUnsettled == 0)
@@ -96,11 +96,11 @@ import PeerCacheTestTraits
     /// A discovery source that fails on the first call. Later results include an address that cannot be parsed.
     private final class FailingDiscovery: PeerDiscovery {
         private let address: String
-        private let asked = Lock(0)
+        private let callCount = Lock(0)
         init(address: String) { self.address = address }
 
         func peers() async throws -> [String] {
-            let count = asked.withLock { asked in
+            let count = callCount.withLock { asked in
                 asked += 1
                 return asked
             }
@@ -120,7 +120,7 @@ import PeerCacheTestTraits
                 $0.discovery = .custom(FailingDiscovery(address: address))
                 $0.requestTimeout = .seconds(20)
             }
-            try await runAlone(configuration) { second in
+            try await withRunningPeer(configuration) { second in
                 let cache = second.cache("c", key: Int.self, value: String.self, options: options)
                 #expect(!second.readiness.isReady)
                 for id in 0..<40 { try await cache.remove(id) }
@@ -137,7 +137,7 @@ import PeerCacheTestTraits
             for id in 0..<40 { try await first.set(id, "old") }
             let address = try #require(peers[0].address)
             let configuration = testConfiguration { $0.discovery = .custom(SlowDiscovery(address: address)) }
-            try await runAlone(configuration) { second in
+            try await withRunningPeer(configuration) { second in
                 let cache = second.cache("c", key: Int.self, value: String.self, options: options)
                 #expect(!second.readiness.isReady)
                 for id in 0..<40 { try await cache.set(id, "new") }
@@ -150,7 +150,7 @@ import PeerCacheTestTraits
     /// values that they store, and acknowledge writes that have no replica.
     @Test func peerDoesNotActAsOwnerDuringDiscovery() async throws {
         let discovery = SlowDiscovery(address: "\(ClosedPorts.first)", delay: .seconds(60))
-        try await runAlone(testConfiguration { $0.discovery = .custom(discovery) }) { newcomer in
+        try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { newcomer in
             _ = newcomer.cache("c", key: Int.self, value: String.self)
             let address = try #require(newcomer.address)
             let caller = try CachePeer(configuration: testConfiguration(seeds: [address]) { $0.role = .observer })
@@ -161,8 +161,8 @@ import PeerCacheTestTraits
             for isStopping in [false, true] {
                 if isStopping { newcomer.cluster.life.stop(newcomer.transport) }  // The peer stops before it has found another peer.
                 for request in [Request.get(loadedBy: .owner), .write(begun: .zero, fence: .zero, keepsNear: false)] {
-                    let message = cache.core.message(request, key: 1.keyBytes)
-                    let response = await caller.cluster.call(newcomer.cluster.me, message, patience: Patience(.seconds(10)))
+                    let message = cache.untyped.message(request, key: 1.keyBytes)
+                    let response = await caller.cluster.call(newcomer.cluster.me, message, timeout: RequestTimeout(.seconds(10)))
                     #expect(response.status == .notOwner, "stopping: \(isStopping)")
                 }
             }
@@ -174,7 +174,7 @@ import PeerCacheTestTraits
         weak var store: ByteStore?
         weak var cluster: Cluster?
         func run() async throws {
-            try await runAlone(testConfiguration()) { peer in
+            try await withRunningPeer(testConfiguration()) { peer in
                 (store, cluster) = (peer.engine.store, peer.cluster)
                 let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
                 try await cache.expect(1, "row 1")

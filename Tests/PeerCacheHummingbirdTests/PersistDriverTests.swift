@@ -126,9 +126,9 @@ import PeerCacheTestTraits
                 return Site(router)
             }
             let sites = (site(first), site(second))
-            #expect(try await sites.1.ask("/persist/a").status == .noContent)
-            try await sites.0.ask("/persist/a", .put, body: "text")
-            #expect(try await sites.1.ask("/persist/a").body == "text")
+            #expect(try await sites.1.send("/persist/a").status == .noContent)
+            try await sites.0.send("/persist/a", .put, body: "text")
+            #expect(try await sites.1.send("/persist/a").body == "text")
         }
     }
 }

@@ -45,13 +45,13 @@ import PeerCacheTestTraits
         try await withSites { request, _ in
             request.uri.path == "/own" ? Self.response("own", "private") : Self.response("a", "max-age=60", [status: "Inner; hit"])
         } _: { sites, caches in
-            #expect(try await sites[0].ask("/a").headers[status] == "Inner; hit, PeerCache; fwd=uri-miss; detail=never_held")
-            let kept = try #require(try await sites[0].ask("/a").headers[status])
+            #expect(try await sites[0].send("/a").headers[status] == "Inner; hit, PeerCache; fwd=uri-miss; detail=never_held")
+            let kept = try #require(try await sites[0].send("/a").headers[status])
             #expect(kept == "Inner; hit, PeerCache; hit; ttl=60" || kept == "Inner; hit, PeerCache; hit; ttl=59")
             try await caches[0].removeAll()
-            #expect(try await sites[0].ask("/a").headers[status] == "Inner; hit, PeerCache; fwd=miss; detail=removed")
-            _ = try await sites[0].ask("/own")
-            #expect(try await sites[0].ask("/own").headers[status] == "PeerCache; fwd=bypass")
+            #expect(try await sites[0].send("/a").headers[status] == "Inner; hit, PeerCache; fwd=miss; detail=removed")
+            _ = try await sites[0].send("/own")
+            #expect(try await sites[0].send("/own").headers[status] == "PeerCache; fwd=bypass")
         }
     }
 
@@ -63,10 +63,10 @@ import PeerCacheTestTraits
             return Response(status: .movedPermanently, headers: [.location: "https://shop/a", .cacheControl: "max-age=60"])
         } _: { sites, caches in
             var clients = 0
-            func ask(_ scheme: String, at site: Int) async throws -> Answer {
-                if source == "scheme" { return try await sites[site].ask("/a", scheme: scheme) }
+            func ask(_ scheme: String, at site: Int) async throws -> TestResponse {
+                if source == "scheme" { return try await sites[site].send("/a", scheme: scheme) }
                 clients += 1
-                return try await sites[site].ask("/a", .get, [name: source == "Forwarded" ? "for=_\(clients);proto=\(scheme)" : scheme])
+                return try await sites[site].send("/a", .get, [name: source == "Forwarded" ? "for=_\(clients);proto=\(scheme)" : scheme])
             }
             #expect(try await ask("http", at: 0).status == .movedPermanently)
             for site in [1, 0, 1, 0] {
@@ -89,7 +89,7 @@ import PeerCacheTestTraits
         } _: { sites, caches in
             var lifetimes: [Duration] = []
             for page in 0..<40 {
-                try await sites[0].ask("/\(page)")
+                try await sites[0].send("/\(page)")
                 let key = try #require(ResponseCache.key("shop", "/\(page)"))
                 lifetimes.append(.milliseconds(try #require(try await caches[0].pages.explain(key).ttlLeftMilliseconds)))
             }
@@ -107,7 +107,7 @@ import PeerCacheTestTraits
             router.get("a") { _, _ in Self.response(try await products.get(1) ?? "") }
             func nearHits() -> UInt64? { peers[0].snapshot().caches["products"]?.nearHits }
             #expect(products.peek(1) == "chair" && nearHits() == 1)
-            #expect(try await Site(router).ask("/a").body == "chair")
+            #expect(try await Site(router).send("/a").body == "chair")
             #expect(nearHits() == 1)
         }
     }
@@ -120,24 +120,24 @@ import PeerCacheTestTraits
             Self.response("\(request.uri.path) \(try await gate.pass())")
         } _: { sites, _ in
             gate.open(false)
-            let clients = (0..<12).map { number in Task { try await sites[number % 2].ask("/a") } }
+            let clients = (0..<12).map { number in Task { try await sites[number % 2].send("/a") } }
             try await eventually("the handler is asked") { gate.calls == 1 }
             try await Task.sleep(for: .milliseconds(50))
             gate.open()
             for client in clients { #expect(try await client.value.body == "/a 1") }
             for site in sites {
-                let answer = try await site.ask("/a")
+                let answer = try await site.send("/a")
                 #expect(answer.status == .ok && answer.body == "/a 1" && answer.headers[.age] != nil)
                 #expect(answer.headers[.contentLength] == "4" && answer.headers[.cacheControl] == "max-age=60")
             }
             // Requests with a different URL, host or method do not get the cached page.
-            #expect(try await sites[0].ask("/b").body == "/b 2")
-            #expect(try await sites[1].ask("/a?x").body == "/a 3")
-            #expect(try await sites[0].ask("/a", host: "other").body == "/a 4")
-            #expect(try await sites[1].ask("/a").body == "/a 1")
-            #expect(try await sites[0].ask("/a", .post).body == "/a 5")
+            #expect(try await sites[0].send("/b").body == "/b 2")
+            #expect(try await sites[1].send("/a?x").body == "/a 3")
+            #expect(try await sites[0].send("/a", host: "other").body == "/a 4")
+            #expect(try await sites[1].send("/a").body == "/a 1")
+            #expect(try await sites[0].send("/a", .post).body == "/a 5")
             let long = "/" + String(repeating: "x", count: 1_100)
-            for call in 6...7 { #expect(try await sites[0].ask(long).body == "\(long) \(call)") }
+            for call in 6...7 { #expect(try await sites[0].send(long).body == "\(long) \(call)") }
         }
     }
 
@@ -149,22 +149,24 @@ import PeerCacheTestTraits
         } _: { sites, caches in
             // Keys must not collide, whatever host the client sends.
             for (host, path) in [("shop/products", "/1"), ("shop", "/products/1"), ("", "/shop/products/1")] {
-                for _ in 0..<2 { #expect(try await sites[0].ask(path, host: host).body.hasPrefix("\(host) \(path) ")) }
+                for _ in 0..<2 { #expect(try await sites[0].send(path, host: host).body.hasPrefix("\(host) \(path) ")) }
             }
             // Peers of the first release concatenate the host and the path without a separator.
-            let terms = Terms(audience: .everyone, freshMilliseconds: 60_000, staleMilliseconds: 0, errorMilliseconds: 0)
-            let old = Page(status: .ok, fields: [:], body: ByteBuffer(string: "old"), terms: terms, made: caches[0].now, scheme: nil)
+            let terms = CachePolicy(
+                audience: .everyone, freshMilliseconds: 60_000, staleWhileRevalidateMilliseconds: 0, staleIfErrorMilliseconds: 0)
+            let old = Page(
+                status: .ok, fields: [:], body: ByteBuffer(string: "old"), policy: terms, generatedAt: caches[0].now, scheme: nil)
             try await caches[0].pages.set("shop/a/b", .page(old))
-            #expect(try await sites[0].ask("/a/b").body.hasPrefix("shop /a/b"))
+            #expect(try await sites[0].send("/a/b").body.hasPrefix("shop /a/b"))
 
-            let page = try await sites[0].ask("/p").body, same = try await sites[0].ask("/p", host: "SHOP").body
-            #expect(try await sites[0].ask("/p").body == same && page != same, "the first answer told by what the pages differ")
+            let page = try await sites[0].send("/p").body, same = try await sites[0].send("/p", host: "SHOP").body
+            #expect(try await sites[0].send("/p").body == same && page != same, "the first answer told by what the pages differ")
             try await caches[0].remove("/p", host: "Shop")
-            #expect(try await sites[0].ask("/p").body != same)
+            #expect(try await sites[0].send("/p").body != same)
             // A request whose key would be too long bypasses the cache instead of failing.
             for (host, accept) in [(String(repeating: "x", count: 2_000), ""), ("shop", String(repeating: "x", count: 2_000))] {
                 let before = gate.calls
-                for _ in 0..<2 { #expect(try await sites[0].ask("/p", .get, [.accept: accept], host: host).status == .ok) }
+                for _ in 0..<2 { #expect(try await sites[0].send("/p", .get, [.accept: accept], host: host).status == .ok) }
                 #expect(gate.calls == before + 2)
                 try await caches[0].remove("/p", host: host)
             }
@@ -179,7 +181,7 @@ import PeerCacheTestTraits
             let site = Site(router)
             for user in 0..<50 { try await sessions.set(key: "\(user)", value: user, expires: .seconds(3_600)) }
             // These pages add up to twice the size of the peer's store.
-            for number in 0..<250 { try await site.ask("/login?utm=\(number)") }
+            for number in 0..<250 { try await site.send("/login?utm=\(number)") }
             for user in 0..<50 { #expect(try await sessions.get(key: "\(user)", as: Int.self) == user) }
         }
     }
@@ -192,9 +194,9 @@ import PeerCacheTestTraits
             return Self.response("\(encoding ?? "plain") \(call)", "max-age=60", encoding.map { [.contentEncoding: $0] } ?? [:])
         } _: { sites, _ in
             for _ in 0..<3 {
-                let gzip = try await sites[0].ask("/p", .get, [.acceptEncoding: "gzip"])
+                let gzip = try await sites[0].send("/p", .get, [.acceptEncoding: "gzip"])
                 #expect(gzip.body.hasPrefix("gzip") && gzip.headers[.contentEncoding] == "gzip" && gzip.headers[.vary] == "Accept-Encoding")
-                let plain = try await sites[0].ask("/p")
+                let plain = try await sites[0].send("/p")
                 #expect(plain.body.hasPrefix("plain") && !plain.headers.contains(.contentEncoding))
             }
             #expect(gate.calls == 3)
@@ -212,14 +214,14 @@ import PeerCacheTestTraits
                 headers: [.location: "http://SHOP/new?a", .contentLocation: "/list", .contentType: "text/plain"],
                 body: .init(byteBuffer: ByteBuffer()))
         } _: { sites, _ in
-            func page(_ path: String, host: String = "shop") async throws -> String { try await sites[0].ask(path, host: host).body }
+            func page(_ path: String, host: String = "shop") async throws -> String { try await sites[0].send(path, host: host).body }
             for method in [HTTPRequest.Method.post, .put, .patch, .delete] {
                 let old = [
                     try await page("/p"), try await page("/new?a"), try await page("/list"), try await page("/new?a", host: "other"),
                 ]
-                try await sites[0].ask("/p?status=400", method)
+                try await sites[0].send("/p?status=400", method)
                 #expect(try await page("/p") == old[0])
-                try await sites[0].ask("/p", method)
+                try await sites[0].send("/p", method)
                 #expect(try await page("/p") != old[0], "\(method)")
                 #expect(try await page("/new?a") != old[1])
                 #expect(try await page("/list") != old[2])
@@ -239,7 +241,7 @@ import PeerCacheTestTraits
             group.get("**") { _, _ in Self.response("\(try await gate.pass())") }
             let site = Site(router)
             for _ in 0..<2 {
-                let page = try await site.ask("/products/1")
+                let page = try await site.send("/products/1")
                 #expect(page.body == "1")
             }
         }
@@ -254,14 +256,14 @@ import PeerCacheTestTraits
             if request.uri.path == "/broken" { throw Broken() }
             return Self.response("\(call)", request.uri.path == "/long" ? "max-age=60" : "no-store")
         } _: { sites, caches in
-            func clients(_ path: String) -> [Task<Answer, any Error>] {
-                (0..<8).map { number in Task { try await sites[number % 2].ask(path) } }
+            func clients(_ path: String) -> [Task<TestResponse, any Error>] {
+                (0..<8).map { number in Task { try await sites[number % 2].send(path) } }
             }
             func isKnown(_ path: String) async throws -> Bool {
-                if case .passes = try await caches[1].pages.get("shop\n\(path)") { true } else { false }
+                if case .uncacheable = try await caches[1].pages.get("shop\n\(path)") { true } else { false }
             }
             for path in ["/broken", "/private"] {
-                _ = try? await sites[0].ask(path)
+                _ = try? await sites[0].send(path)
                 #expect(try await isKnown(path))
                 let before = gate.calls
                 gate.open(false)
@@ -278,7 +280,7 @@ import PeerCacheTestTraits
             try await eventually("all are with the handler") { gate.calls == before + 8 }
             gate.open()
             for client in first { #expect(try await client.value.status == .ok) }
-            try await eventually("it is tried again") { try await sites[0].ask("/long").headers.contains(.age) }
+            try await eventually("it is tried again") { try await sites[0].send("/long").headers.contains(.age) }
         }
     }
 
@@ -290,26 +292,26 @@ import PeerCacheTestTraits
             return Self.response("page", "max-age=60", request.uri.path == "/own" ? [.eTag: "\"v1,2\"", .lastModified: Self.date] : [:])
         } _: { sites, _ in
             // Conditional headers also apply to the first response, which comes from the handler.
-            #expect(try await sites[0].ask("/own", .get, [.ifNoneMatch: "\"v0\", W/\"v1,2\""]).status == .notModified)
+            #expect(try await sites[0].send("/own", .get, [.ifNoneMatch: "\"v0\", W/\"v1,2\""]).status == .notModified)
             for path in ["/own", "/made"] {
-                let tag = try #require(try await sites[0].ask(path).headers[.eTag])
+                let tag = try #require(try await sites[0].send(path).headers[.eTag])
                 for condition in [tag, "*", "\"other\", \(tag)"] {
-                    let answer = try await sites[0].ask(path, .get, [.ifNoneMatch: condition])
+                    let answer = try await sites[0].send(path, .get, [.ifNoneMatch: condition])
                     #expect(answer.status == .notModified && answer.body.isEmpty)
                     #expect(answer.headers[.eTag] == tag && answer.headers[.cacheControl] == "max-age=60")
                 }
-                #expect(try await sites[0].ask(path, .get, [.ifNoneMatch: "\"other\""]).body == "page")
+                #expect(try await sites[0].send(path, .get, [.ifNoneMatch: "\"other\""]).body == "page")
             }
-            #expect(try await sites[0].ask("/own", .get, [.ifNoneMatch: "\"v0\", \"v1,2\""]).status == .notModified)
-            #expect(try await sites[0].ask("/own", .get, [.ifNoneMatch: "\"v0,\"v1\""]).status == .ok)
+            #expect(try await sites[0].send("/own", .get, [.ifNoneMatch: "\"v0\", \"v1,2\""]).status == .notModified)
+            #expect(try await sites[0].send("/own", .get, [.ifNoneMatch: "\"v0,\"v1\""]).status == .ok)
             for (date, status) in [
                 (Self.date, HTTPResponse.Status.notModified), ("Mon, 02 Nov 2026 00:00:00 GMT", .notModified),
                 ("Sat, 31 Oct 2026 23:59:59 GMT", .ok), ("Fri, 31 Dec 2027 00:00:00 GMT", .notModified),
                 ("Thu, 31 Dec 2025 00:00:00 GMT", .ok),
                 ("tomorrow", .ok),
             ] {
-                #expect(try await sites[0].ask("/own", .get, [.ifModifiedSince: date]).status == status, "\(date)")
-                #expect(try await sites[0].ask("/made", .get, [.ifModifiedSince: date]).status == .ok)
+                #expect(try await sites[0].send("/own", .get, [.ifModifiedSince: date]).status == status, "\(date)")
+                #expect(try await sites[0].send("/made", .get, [.ifModifiedSince: date]).status == .ok)
             }
             #expect(gate.calls == 2)
         }
@@ -320,10 +322,10 @@ import PeerCacheTestTraits
         try await withSites { _, _ in
             Self.response("page \(try await gate.pass())")
         } _: { sites, _ in
-            for _ in 0..<2 { #expect(try await sites[0].ask("/p", .head).headers[.contentLength] == "6") }
+            for _ in 0..<2 { #expect(try await sites[0].send("/p", .head).headers[.contentLength] == "6") }
             #expect(gate.calls == 2, "there is no page yet, and the answer to HEAD is none")
-            #expect(try await sites[0].ask("/p").body == "page 3")
-            let head = try await sites[0].ask("/p", .head)
+            #expect(try await sites[0].send("/p").body == "page 3")
+            let head = try await sites[0].send("/p", .head)
             #expect(head.body.isEmpty && head.headers[.contentLength] == "6" && head.headers[.age] != nil && gate.calls == 3)
         }
     }
@@ -341,8 +343,8 @@ import PeerCacheTestTraits
             }
         } _: { sites, _ in
             func isKept(_ path: String, _ headers: HTTPFields = [:]) async throws -> Bool {
-                let first = try await sites[0].ask(path, .get, headers)
-                return try await sites[0].ask(path, .get, headers).body == first.body
+                let first = try await sites[0].send(path, .get, headers)
+                return try await sites[0].send(path, .get, headers).body == first.body
             }
             for path in ["/private", "/cookie"] { #expect(try await !isKept(path)) }
             #expect(try await !isKept("/x", credentials))
@@ -353,7 +355,7 @@ import PeerCacheTestTraits
             #expect(try await isKept("/silent"))
             #expect(try await !isKept("/silent", cookie))
             // The private responses marked this URL as uncacheable. A shareable response clears the marker.
-            _ = try await sites[0].ask("/x")
+            _ = try await sites[0].send("/x")
             #expect(try await isKept("/x"))
         }
     }
@@ -366,18 +368,18 @@ import PeerCacheTestTraits
             return Self.response(
                 "\(language) \(call)", "max-age=60", [.vary: language == "de" ? "Accept-Language, Accept" : "accept-language"])
         } _: { sites, caches in
-            for _ in 0..<4 { for headers in names { _ = try await sites[0].ask("/p", .get, headers) } }
+            for _ in 0..<4 { for headers in names { _ = try await sites[0].send("/p", .get, headers) } }
             let calls = gate.calls
             var pages: Set<String> = []
             for headers in names {
-                let answers = [try await sites[0].ask("/p", .get, headers), try await sites[1].ask("/p", .get, headers)]
+                let answers = [try await sites[0].send("/p", .get, headers), try await sites[1].send("/p", .get, headers)]
                 #expect(answers[0].body == answers[1].body && answers[0].body.hasPrefix(headers[.acceptLanguage] ?? "none"))
                 pages.insert(answers[0].body)
             }
             #expect(gate.calls == calls && pages.count == 4)
             try await caches[1].remove("/p", host: "shop")
-            try await eventually("the near copies go") { try await !pages.contains(sites[0].ask("/p", .get, names[1]).body) }
-            try await eventually("all variants go") { try await !pages.contains(sites[1].ask("/p", .get, names[2]).body) }
+            try await eventually("the near copies go") { try await !pages.contains(sites[0].send("/p", .get, names[1]).body) }
+            try await eventually("all variants go") { try await !pages.contains(sites[1].send("/p", .get, names[2]).body) }
         }
     }
 
@@ -389,7 +391,7 @@ import PeerCacheTestTraits
             response.headers[.cacheTag] = tags[request.uri.path]
             return response
         } _: { sites, caches in
-            func page(_ path: String) async throws -> String { try await sites[1].ask(path).body }
+            func page(_ path: String) async throws -> String { try await sites[1].send(path).body }
             let old = [try await page("/a"), try await page("/b"), try await page("/c")]
             #expect(try await page("/many") != page("/many"), "what could not be removed is not kept")
             try await caches[0].removeAll(tagged: "lamp")
@@ -410,15 +412,15 @@ import PeerCacheTestTraits
         try await withSites { _, _ in
             Self.response("\(try await gate.pass())")
         } _: { sites, _ in
-            #expect(try await sites[0].ask("/p").body == "1")
+            #expect(try await sites[0].send("/p").body == "1")
             try await Task.sleep(for: .milliseconds(5))
-            #expect(try await sites[0].ask("/p", .get, [.cacheControl: "no-cache"]).body == "2")
-            #expect(try await sites[0].ask("/p").body == "2")
+            #expect(try await sites[0].send("/p", .get, [.cacheControl: "no-cache"]).body == "2")
+            #expect(try await sites[0].send("/p").body == "2")
             try await Task.sleep(for: .milliseconds(5))
-            #expect(try await sites[0].ask("/p", .get, [.cacheControl: "max-age=0"]).body == "3")
-            #expect(try await sites[0].ask("/p", .get, [.cacheControl: "no-store"]).body == "4")
-            #expect(try await sites[0].ask("/p", .get, [.range: "bytes=0-1"]).body == "5")
-            #expect(try await sites[0].ask("/p").body == "3")
+            #expect(try await sites[0].send("/p", .get, [.cacheControl: "max-age=0"]).body == "3")
+            #expect(try await sites[0].send("/p", .get, [.cacheControl: "no-store"]).body == "4")
+            #expect(try await sites[0].send("/p", .get, [.range: "bytes=0-1"]).body == "5")
+            #expect(try await sites[0].send("/p").body == "3")
         }
     }
 
@@ -438,7 +440,7 @@ import PeerCacheTestTraits
             for (path, calls) in [("/k10", 1), ("/u10", 1), ("/k11", 3), ("/u11", 4)] {
                 let before = gate.calls
                 for _ in 0..<3 {
-                    let answer = try await sites[0].ask(path)
+                    let answer = try await sites[0].send(path)
                     #expect(answer.body.count == Int(path.dropFirst(2)))
                 }
                 #expect(gate.calls - before == calls, "\(path)")
@@ -451,29 +453,29 @@ import PeerCacheTestTraits
         try await withSites(2, .init(ttl: .milliseconds(200), staleFor: .seconds(60))) { request, _ in
             Self.response("\(try await gate.pass())", request.uri.path == "/strict" ? "max-age=1, must-revalidate" : nil)
         } _: { sites, _ in
-            #expect(try await sites[0].ask("/p").body == "1")
+            #expect(try await sites[0].send("/p").body == "1")
             gate.open(false)
             let (bodies, answers) = AsyncStream.makeStream(of: String.self)
             var clients = 0
             try await eventually("it expires") {
                 let site = sites[clients % 2]
-                Task { answers.yield((try? await site.ask("/p").body) ?? "failed") }
+                Task { answers.yield((try? await site.send("/p").body) ?? "failed") }
                 clients += 1
                 return gate.calls == 2
             }
             // The handler is blocked, but only the request that called it has to wait.
-            for site in sites { #expect(try await site.ask("/p").body == "1") }
+            for site in sites { #expect(try await site.send("/p").body == "1") }
             var body = bodies.makeAsyncIterator()
             for _ in 1..<clients { #expect(await body.next() == "1") }
             gate.open()
             #expect(await body.next() == "2")
-            try await eventually("others get the new one") { try await sites[1].ask("/p").body != "1" }
+            try await eventually("others get the new one") { try await sites[1].send("/p").body != "1" }
 
-            // A page with `must-revalidate` is never served stale, and is still regenerated only once.
-            let old = try await sites[0].ask("/strict").body
+            // A page with `runOrThrow-revalidate` is never served stale, and is still regenerated only once.
+            let old = try await sites[0].send("/strict").body
             try await Task.sleep(for: .milliseconds(1_200))
             gate.open(false)
-            let before = gate.calls, waiting = (0..<8).map { number in Task { try await sites[number % 2].ask("/strict").body } }
+            let before = gate.calls, waiting = (0..<8).map { number in Task { try await sites[number % 2].send("/strict").body } }
             try await eventually("it is made again") { gate.calls > before }
             try await Task.sleep(for: .milliseconds(100))
             gate.open()
@@ -493,12 +495,12 @@ import PeerCacheTestTraits
             default: throw HTTPError(.notFound, message: "gone")
             }
         } _: { sites, _ in
-            #expect(try await sites[0].ask("/p").body == "page")
+            #expect(try await sites[0].send("/p").body == "page")
             for broken in 1...2 {
                 state.withLock { $0 = broken }
                 let before = gate.calls
                 try await eventually("the handler fails") {
-                    let answer = try await sites[0].ask("/p")
+                    let answer = try await sites[0].send("/p")
                     #expect(answer.body == "page")
                     // `Cache-Status` must report either a hit or a forwarded request, but not both.
                     let words = answer.headers[HTTPField.Name("Cache-Status")!] ?? ""
@@ -506,17 +508,17 @@ import PeerCacheTestTraits
                     return gate.calls > before
                 }
                 if broken == 1 {
-                    await #expect(throws: Broken.self) { try await sites[0].ask("/other") }
+                    await #expect(throws: Broken.self) { try await sites[0].send("/other") }
                 } else {
-                    #expect(try await sites[0].ask("/other").status == .internalServerError)
+                    #expect(try await sites[0].send("/other").status == .internalServerError)
                 }
             }
             // A 404 is a valid response, so the stale page must not replace it.
             state.withLock { $0 = 3 }
-            try await eventually("it is gone") { try await sites[0].ask("/p").status == .notFound }
-            for _ in 0..<5 { #expect(try await sites[0].ask("/p").status == .notFound) }
+            try await eventually("it is gone") { try await sites[0].send("/p").status == .notFound }
+            for _ in 0..<5 { #expect(try await sites[0].send("/p").status == .notFound) }
             state.withLock { $0 = 0 }
-            #expect(try await sites[0].ask("/p").body == "page")
+            #expect(try await sites[0].send("/p").body == "page")
         }
     }
 
@@ -530,7 +532,7 @@ import PeerCacheTestTraits
         router.add(middleware: ResponseCacheMiddleware(cache))
         router.get("p") { _, _ in Self.response("\(try await gate.pass())") }
         let site = Site(router)
-        for call in 1...3 { #expect(try await site.ask("/p").body == "\(call)") }
+        for call in 1...3 { #expect(try await site.send("/p").body == "\(call)") }
     }
 }
 #endif

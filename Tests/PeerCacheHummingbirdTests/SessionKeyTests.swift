@@ -14,7 +14,7 @@ import PeerCacheTestTraits
 /// A session ID is a credential. These tests check that the driver hashes IDs, and stays compatible with versions that did not.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct SessionKeyTests {
     /// Imitates the driver of earlier versions, which stores values under their plain keys.
-    private struct EarlierDriver {
+    private struct LegacyDriver {
         let cache: ByteCache
 
         init(_ peer: CachePeer) { cache = ByteCache(peer, "persist", options: .init(copies: 3, ackedBy: 2)) }
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
             let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, silent = cluster.peers[2]
             try await cluster.settle()
-            let cache = ByteCache(silent, "persist").core, routing = silent.cluster.table.routing
+            let cache = ByteCache(silent, "persist").cache, routing = silent.cluster.table.routing
             /// Returns IDs for which the unresponsive peer owns only the hashed key, or only the plain key if `hashed` is false.
             func ids(hashed: Bool) -> [String] {
                 (0..<500).map { "id \($0)" }.filter { id in
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
                 }
             }
             let new = ids(hashed: false), old = ids(hashed: true)[0]
-            try await EarlierDriver(cluster.peers[0]).set(old, "old")
+            try await LegacyDriver(cluster.peers[0]).set(old, "old")
             try await cluster.pause(silent)
             // Run the calls concurrently, because other peers will soon take over the paused peer's keys.
             async let set: Void = drivers[0].set(key: new[0], value: "set", expires: .seconds(60))
@@ -89,7 +89,7 @@ import PeerCacheTestTraits
                 #expect(try await drivers[0].get(key: String(decoding: key, as: UTF8.self), as: String.self) == nil)
             }
             for peer in peers {
-                let status = try #require(peer.metrics.recent.json(peer.figures))
+                let status = try #require(peer.metrics.recent.json(peer.statistics))
                 let text = String(decoding: status, as: UTF8.self)
                 #expect(text.contains("\"persist\"") && !text.contains(id) && text.contains("\"hotKeys\":[]"))
             }
@@ -99,7 +99,7 @@ import PeerCacheTestTraits
     /// All instances have been upgraded, but the cache still has sessions that the earlier version stored.
     @Test func sessionsUnderPlainKeysStayValidAfterUpgrade() async throws {
         try await withPeers(2) { peers in
-            let earlier = EarlierDriver(peers[0]), driver = PeerCachePersistDriver(peers[1])
+            let earlier = LegacyDriver(peers[0]), driver = PeerCachePersistDriver(peers[1])
             for id in ["read", "renewed", "changed", "removed"] { try await earlier.set(id, "Ada") }
             #expect(try await driver.get(key: "read", as: String.self) == "Ada")
             await #expect(throws: PersistError.duplicate) { try await driver.create(key: "read", value: "Eve", expires: nil) }
@@ -119,8 +119,8 @@ import PeerCacheTestTraits
 
     /// The first instance runs the earlier version. Each version must see the other's writes and removals.
     @Test func mixedVersionsShareSessions() async throws {
-        try await withPeers(2, configure: { if $0.discovery.isNone { $0.versionHigh = 1 } }) { peers in
-            let earlier = EarlierDriver(peers[0]), driver = PeerCachePersistDriver(peers[1])
+        try await withPeers(2, configure: { if $0.discovery.isNone { $0.maxProtocolVersion = 1 } }) { peers in
+            let earlier = LegacyDriver(peers[0]), driver = PeerCachePersistDriver(peers[1])
             for id in (0..<10).map({ "session \($0)" }) {
                 try await driver.create(key: id, value: "1", expires: .seconds(600))
                 #expect(try await earlier.get(id) == "1")

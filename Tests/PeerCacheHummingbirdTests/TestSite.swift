@@ -51,7 +51,7 @@ func eventually(_ what: Comment, _ condition: () async throws -> Bool) async thr
 }
 
 /// The response that a client received.
-struct Answer: Sendable {
+struct TestResponse: Sendable {
     var status: HTTPResponse.Status
     var headers: HTTPFields
     var body: String
@@ -64,10 +64,10 @@ struct Site: Sendable {
     init(_ router: Router<BasicRequestContext>) { responder = router.buildResponder() }
 
     @discardableResult
-    func ask(
+    func send(
         _ path: String, _ method: HTTPRequest.Method = .get, _ headers: HTTPFields = [:], body: String = "", host: String = "shop",
         scheme: String = "http"
-    ) async throws -> Answer {
+    ) async throws -> TestResponse {
         var headers = headers
         if !body.isEmpty { headers[.contentLength] = "\(body.utf8.count)" }
         let head = HTTPRequest(method: method, scheme: scheme, authority: host, path: path, headerFields: headers)
@@ -76,7 +76,7 @@ struct Site: Sendable {
             to: Request(head: head, body: RequestBody(buffer: ByteBuffer(string: body))), context: context)
         let collector = BodyCollector(bytesMax: .max), collected = collector.body
         try await response.body.write(collector)
-        return Answer(status: response.status, headers: response.headers, body: String(buffer: collected.bytes))
+        return TestResponse(status: response.status, headers: response.headers, body: String(buffer: collected.bytes))
     }
 }
 

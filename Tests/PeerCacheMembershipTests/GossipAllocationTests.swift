@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         effects.reserveCapacity(16)
         let now = bench.now, placement = machine.snapshot().digest
         func ping(_ sequence: UInt64) {
-            let message = GossipMessage.ping(sequence: sequence, placement: placement, claims: [])
+            let message = GossipMessage.ping(sequence: sequence, placement: placement, updates: [])
             machine.handle(.message(message, from: GossipBench.id(7), on: connections[1]), now: now, into: &effects)
             acks += effects.count
             effects.removeAll(keepingCapacity: true)

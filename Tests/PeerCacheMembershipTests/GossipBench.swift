@@ -49,8 +49,8 @@ final class GossipBench {
                 let placement = machine.snapshot().digest
                 switch message {
                 case .ping(let sequence, _, _):
-                    return handle(.message(.ack(sequence: sequence, placement: placement, claims: []), from: to, on: connection))
-                case .relay(let sequence, _, _): return handle(.message(.nack(sequence: sequence, claims: []), from: to, on: connection))
+                    return handle(.message(.ack(sequence: sequence, placement: placement, updates: []), from: to, on: connection))
+                case .relay(let sequence, _, _): return handle(.message(.nack(sequence: sequence, updates: []), from: to, on: connection))
                 default: return []
                 }
             }
@@ -112,16 +112,16 @@ extension [GossipMachine.Effect] {
     var dialIDs: [ConnectionID] { compactMap { if case .dial(let id, _, _, _) = $0 { id } else { nil } } }
     var resolves: Int { count { $0 == .resolve } }
     /// The updates sent to the given peer in any kind of message.
-    func claims(_ number: UInt64) -> [MemberClaim] {
-        flatMap { effect -> [MemberClaim] in
+    func claims(_ number: UInt64) -> [MemberUpdate] {
+        flatMap { effect -> [MemberUpdate] in
             guard case .send(let message, GossipBench.id(number), _) = effect else { return [] }
             switch message {
-            case .ping(_, _, let claims), .ack(_, _, let claims), .claims(_, let claims), .relay(_, _, let claims): return claims
+            case .ping(_, _, let claims), .ack(_, _, let claims), .updates(_, let claims), .relay(_, _, let claims): return claims
             default: return []
             }
         }
     }
-    typealias Question = (sequence: UInt64, claims: [MemberClaim], connection: ConnectionID?)
+    typealias Question = (sequence: UInt64, claims: [MemberUpdate], connection: ConnectionID?)
     func pings(_ number: UInt64) -> [Question] {
         compactMap {
             if case .send(.ping(let sequence, _, let claims), GossipBench.id(number), let on) = $0 { (sequence, claims, on) } else { nil }

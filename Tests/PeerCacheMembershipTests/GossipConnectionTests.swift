@@ -137,8 +137,8 @@ import PeerCacheTestTraits
     @Test func leavingPeerIsNotAccused() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
-        let leaving = MemberClaim(Member(GossipBench.record(7, incarnation: 2), status: .leaving), withRecord: false)
-        let effects = bench.handle(.message(.claims(placement: 0, [leaving]), from: peer.id, on: connection))
+        let leaving = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .leaving), withRecord: false)
+        let effects = bench.handle(.message(.updates(placement: 0, [leaving]), from: peer.id, on: connection))
         #expect(effects.events == [.leaving(peer.id)])
         #expect(bench.machine.snapshot().placed.map(\.id) == [GossipBench.id(5)])
         #expect(bench.handle(.connection(connection, .resetByPeer)).traces.isEmpty)
@@ -167,11 +167,11 @@ import PeerCacheTestTraits
         let connections = others.map { bench.accept($0) }
         _ = bench.handle(.discovered((50..<80).map(GossipNetwork.address), failed: false))
         _ = bench.handle(.connection(connections[0], .resetByPeer))
-        let claim = MemberClaim(Member(others[1], status: .suspect), accuser: 12, withRecord: false)
-        _ = bench.handle(.message(.claims(placement: 0, [claim]), from: others[2].id, on: connections[2]))
-        _ = bench.handle(.message(.relay(sequence: 1, target: others[4].id, claims: []), from: others[3].id, on: connections[3]))
+        let claim = MemberUpdate(Member(others[1], status: .suspect), accuser: 12, withRecord: false)
+        _ = bench.handle(.message(.updates(placement: 0, [claim]), from: others[2].id, on: connections[2]))
+        _ = bench.handle(.message(.relay(sequence: 1, target: others[4].id, updates: []), from: others[3].id, on: connections[3]))
         _ = bench.advance(by: .milliseconds(350))
-        #expect(bench.status(11) == .suspect && !bench.machine.isCalm)
+        #expect(bench.status(11) == .suspect && !bench.machine.isQuiescent)
 
         let passed = pause.nanosecondsSaturating
         bench.now = Instant(nanoseconds: bench.now.nanoseconds + passed, hlc: bench.now.hlc + UInt64(passed / 1_000_000) << 16)
@@ -220,7 +220,7 @@ import PeerCacheTestTraits
     @Test func unknownConnectionsAndStaleTicksAreIgnored() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
-        for evidence in [GossipMachine.Evidence.refused, .resetByPeer, .closedByPeer(nil), .timedOut, .foreign(.secret)] {
+        for evidence in [GossipMachine.ConnectionOutcome.refused, .resetByPeer, .closedByPeer(nil), .timedOut, .foreign(.secret)] {
             #expect(bench.handle(.connection(99, evidence)).isEmpty)
         }
         #expect(bench.handle(.tick).isEmpty && bench.handle(.tick).isEmpty)

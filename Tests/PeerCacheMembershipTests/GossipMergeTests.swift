@@ -10,8 +10,8 @@ import PeerCacheTestTraits
     private let teller = GossipBench.id(3)
 
     private func heard(_ bench: GossipBench, _ members: [Member], on connection: ConnectionID) -> [GossipMachine.Effect] {
-        let claims = members.map { MemberClaim($0, withRecord: true) }
-        return bench.handle(.message(.claims(placement: bench.machine.snapshot().digest, claims), from: teller, on: connection))
+        let claims = members.map { MemberUpdate($0, withRecord: true) }
+        return bench.handle(.message(.updates(placement: bench.machine.snapshot().digest, claims), from: teller, on: connection))
     }
     private func member(_ number: UInt64, _ incarnation: UInt32, _ status: MemberStatus, _ cause: DeathCause? = nil, at bench: GossipBench)
         -> Member
@@ -104,7 +104,7 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
         let challenge = try #require(heard(bench, [member(7, 1, .dead, at: bench)], on: connection).pings(7).first)
-        let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, claims: [])
+        let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [])
         _ = bench.handle(.message(ack, from: GossipBench.id(7), on: accused))
         #expect(bench.advance(by: .milliseconds(900)).events.isEmpty && bench.status(7) == .alive)
     }
@@ -163,8 +163,8 @@ import PeerCacheTestTraits
     @Test func challengeIsAcknowledgedWithRefutation() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        let accusation = MemberClaim(member(5, 1, .suspect, at: bench), accuser: 3, withRecord: false)
-        let ping = GossipMessage.ping(sequence: 9, placement: bench.machine.snapshot().digest, claims: [accusation])
+        let accusation = MemberUpdate(member(5, 1, .suspect, at: bench), accuser: 3, withRecord: false)
+        let ping = GossipMessage.ping(sequence: 9, placement: bench.machine.snapshot().digest, updates: [accusation])
         let effects = bench.handle(.message(ping, from: teller, on: connection))
         let ack = try #require(effects.acks(3).first)
         #expect(ack.sequence == 9 && ack.claims.first?.id == GossipBench.id(5) && ack.claims.first?.incarnation == 2)
@@ -174,15 +174,15 @@ import PeerCacheTestTraits
     @Test func updateWithUnknownRecordTriggersFetch() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        let claim = MemberClaim(member(7, 1, .alive, at: bench), withRecord: false)
-        let message = GossipMessage.claims(placement: bench.machine.snapshot().digest, [claim])
+        let claim = MemberUpdate(member(7, 1, .alive, at: bench), withRecord: false)
+        let message = GossipMessage.updates(placement: bench.machine.snapshot().digest, [claim])
         #expect(bench.handle(.message(message, from: teller, on: connection)) == [.send(.fetch([claim.id]), to: teller, on: connection)])
         _ = heard(bench, [member(7, 1, .alive, at: bench)], on: connection)
-        let suspected = MemberClaim(member(7, 1, .suspect, at: bench), accuser: 3, withRecord: false)
-        let news = GossipMessage.claims(placement: bench.machine.snapshot().digest, [suspected])
+        let suspected = MemberUpdate(member(7, 1, .suspect, at: bench), accuser: 3, withRecord: false)
+        let news = GossipMessage.updates(placement: bench.machine.snapshot().digest, [suspected])
         #expect(bench.handle(.message(news, from: teller, on: connection)).events == [.suspected(claim.id)])
-        let refuted = MemberClaim(member(7, 2, .alive, at: bench), withRecord: false)
-        let answer = GossipMessage.claims(placement: bench.machine.snapshot().digest, [refuted])
+        let refuted = MemberUpdate(member(7, 2, .alive, at: bench), withRecord: false)
+        let answer = GossipMessage.updates(placement: bench.machine.snapshot().digest, [refuted])
         #expect(bench.handle(.message(answer, from: teller, on: connection)).events == [.refuted(claim.id)])
     }
 
@@ -218,8 +218,8 @@ import PeerCacheTestTraits
     @Test func recordOfSuspectedDuplicateIsFetched() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        let claim = MemberClaim(member(5, 9, .alive, at: bench), withRecord: false)
-        let message = GossipMessage.claims(placement: bench.machine.snapshot().digest, [claim])
+        let claim = MemberUpdate(member(5, 9, .alive, at: bench), withRecord: false)
+        let message = GossipMessage.updates(placement: bench.machine.snapshot().digest, [claim])
         let effects = bench.handle(.message(message, from: teller, on: connection))
         #expect(effects.sent(to: 3).contains(.fetch([GossipBench.id(5)])) && effects.dialled.isEmpty)
     }
@@ -229,8 +229,8 @@ import PeerCacheTestTraits
         _ = bench.accept(GossipBench.record(3))
         let joiner = MemberRecord(id: PeerID(high: 77, low: 3), address: GossipNetwork.address(77))
         let effects = bench.handle(.connection(GossipMachine.inbound(50), .established(joiner)))
-        let holder = MemberClaim(Member(GossipBench.record(3), status: .alive), withRecord: true)
-        let told = GossipMessage.claims(placement: bench.machine.snapshot().digest, [holder])
+        let holder = MemberUpdate(Member(GossipBench.record(3), status: .alive), withRecord: true)
+        let told = GossipMessage.updates(placement: bench.machine.snapshot().digest, [holder])
         #expect(
             effects.filter { if case .trace = $0 { false } else { true } } == [
                 .send(told, to: joiner.id, on: GossipMachine.inbound(50)), .close(GossipMachine.inbound(50), .protocolError),

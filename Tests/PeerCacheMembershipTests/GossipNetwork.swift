@@ -31,7 +31,7 @@ struct GossipNetwork {
         case syn(from: Int, ConnectionID, PeerAddress, dialledAt: Int64, limit: Int64)
         case handshake(stream: Int, end: Int)
         case deliver(GossipMessage, stream: Int, end: Int)
-        case end(GossipMachine.Evidence, stream: Int, end: Int)
+        case end(GossipMachine.ConnectionOutcome, stream: Int, end: Int)
         case stall(stream: Int, since: Int64)
     }
     struct Logged: Equatable {

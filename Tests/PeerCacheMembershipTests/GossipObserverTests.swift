@@ -41,11 +41,11 @@ import PeerCacheTestTraits
         _ = bench.accept(peer)
         let dead = Member(peer, status: .dead, cause: .crashed, since: bench.now.hlc)
         let messages: [GossipMessage] = [
-            .claims(placement: 0, [MemberClaim(dead, withRecord: true)]), .sync([dead]),
-            .accusation(Accusation(.vote, peer.id, incarnation: 1)), .ping(sequence: 1, placement: 0, claims: []),
+            .updates(placement: 0, [MemberUpdate(dead, withRecord: true)]), .sync([dead]),
+            .accusation(Accusation(.vote, peer.id, incarnation: 1)), .ping(sequence: 1, placement: 0, updates: []),
         ]
         for message in messages {
-            #expect(!GossipMachine.isObserversQuestion(message))
+            #expect(!GossipMachine.isAllowedFromObserver(message))
             #expect(bench.handle(.observer(observer, message, on: connection)).isEmpty)
         }
         #expect(bench.status(3) == .alive)
@@ -69,7 +69,7 @@ import PeerCacheTestTraits
         #expect(told.events == [.dead(GossipBench.id(7), cause: .crashed)], "no verification: it has no vote")
         effects += told + bench.advance(by: .seconds(10)) + bench.handle(.command(.leave)) + bench.handle(.command(.stopped))
         let sent = effects.compactMap { if case .send(let message, _, _) = $0 { message } else { nil } }
-        #expect(sent.allSatisfy(GossipMachine.isObserversQuestion))
+        #expect(sent.allSatisfy(GossipMachine.isAllowedFromObserver))
         #expect(sent.count >= 20, "a question per second")
         #expect(!effects.events.contains { if case .suspected = $0 { true } else { false } })
     }

@@ -71,8 +71,8 @@ import PeerCacheTestTraits
             for challenge in effects.pings(7) where challenge.claims.contains(where: { $0.status == .suspect }) {
                 answered += 1
                 if answered < 9 { continue }
-                let refuted = MemberClaim(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
-                let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, claims: [refuted])
+                let refuted = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
+                let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [refuted])
                 events += bench.handle(.message(ack, from: peer.id, on: try #require(connections[7]))).events
             }
             if answered >= 9 { break }
@@ -88,8 +88,8 @@ import PeerCacheTestTraits
             let connection = try #require(connections[3])
             let start = bench.now
             for accuser in accusers {
-                let claim = MemberClaim(Member(peer, status: .suspect), accuser: accuser, withRecord: false)
-                _ = bench.handle(.message(.claims(placement: 0, [claim]), from: GossipBench.id(3), on: connection))
+                let claim = MemberUpdate(Member(peer, status: .suspect), accuser: accuser, withRecord: false)
+                _ = bench.handle(.message(.updates(placement: 0, [claim]), from: GossipBench.id(3), on: connection))
             }
             for _ in 0..<4_000 {
                 let effects = bench.advance(by: .milliseconds(10), answering: others.filter { $0 != 7 })
@@ -109,14 +109,14 @@ import PeerCacheTestTraits
     @Test func relayForwardsAckOrSendsNackOnTimeout() throws {
         let (bench, connections) = try bench([3, 7])
         let asker = try #require(connections[3])
-        let asked = bench.handle(.message(.relay(sequence: 77, target: peer.id, claims: []), from: GossipBench.id(3), on: asker))
+        let asked = bench.handle(.message(.relay(sequence: 77, target: peer.id, updates: []), from: GossipBench.id(3), on: asker))
         let ping = try #require(asked.pings(7).last)
-        let ack = GossipMessage.ack(sequence: ping.sequence, placement: 0, claims: [])
+        let ack = GossipMessage.ack(sequence: ping.sequence, placement: 0, updates: [])
         #expect(bench.handle(.message(ack, from: peer.id, on: try #require(connections[7]))).acks(3).map(\.sequence) == [77])
-        _ = bench.handle(.message(.relay(sequence: 78, target: peer.id, claims: []), from: GossipBench.id(3), on: asker))
+        _ = bench.handle(.message(.relay(sequence: 78, target: peer.id, updates: []), from: GossipBench.id(3), on: asker))
         let later = bench.advance(by: .milliseconds(501))
         #expect(later.sent(to: 3).contains { if case .nack(78, _) = $0 { true } else { false } })
-        let unknown = GossipMessage.relay(sequence: 79, target: GossipBench.id(99), claims: [])
+        let unknown = GossipMessage.relay(sequence: 79, target: GossipBench.id(99), updates: [])
         let refused = bench.handle(.message(unknown, from: GossipBench.id(3), on: asker))
         #expect(refused.sent(to: 3).contains { if case .nack(79, _) = $0 { true } else { false } })
     }
@@ -125,9 +125,9 @@ import PeerCacheTestTraits
     @Test func relaysAreFoundAmongManyDepartedMembers() throws {
         let (bench, connections) = try bench([3, 7])
         let dead = (100..<400).map { (number: UInt64) in
-            MemberClaim(Member(GossipBench.record(number), status: .dead, cause: .crashed, since: bench.now.hlc), withRecord: true)
+            MemberUpdate(Member(GossipBench.record(number), status: .dead, cause: .crashed, since: bench.now.hlc), withRecord: true)
         }
-        let news = GossipMessage.claims(placement: 0, dead)
+        let news = GossipMessage.updates(placement: 0, dead)
         _ = bench.handle(.message(news, from: GossipBench.id(3), on: try #require(connections[3])))
         #expect(bench.machine.snapshot().members.count == 303)
         var failed = 0, relayed = 0

@@ -42,7 +42,7 @@ import PeerCacheTestTraits
     {
         var effects: [GossipMachine.Effect] = []
         for _ in 0..<seconds {
-            let ping = GossipMessage.ping(sequence: 1, placement: bench.machine.snapshot().digest, claims: [])
+            let ping = GossipMessage.ping(sequence: 1, placement: bench.machine.snapshot().digest, updates: [])
             effects += bench.handle(.message(ping, from: GossipBench.id(number), on: connection))
             effects += bench.advance(by: .seconds(1), answering: [number])
         }
@@ -112,7 +112,7 @@ import PeerCacheTestTraits
             effects.count { if case .send(.digest, to: self.peer.id, _) = $0 { true } else { false } }
         }
         let ping = { (placement: UInt64) in
-            bench.handle(.message(.ping(sequence: 1, placement: placement, claims: []), from: self.peer.id, on: connection))
+            bench.handle(.message(.ping(sequence: 1, placement: placement, updates: []), from: self.peer.id, on: connection))
         }
         #expect(digests(ping(1)) == 0, "news may be on its way")
         _ = bench.advance(by: .milliseconds(500))
@@ -239,7 +239,7 @@ import PeerCacheTestTraits
         // The claimant responds at the address, but the old member responds too, so both stay.
         let id = try #require(effects.dialIDs.first)
         let challenge = try #require(bench.handle(.connection(id, .established(claimant))).pings(7).first)
-        let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, claims: [])
+        let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [])
         let answered = bench.handle(.message(ack, from: peer.id, on: old))
         #expect(answered.events == [.addressConflict(peer.id, claimant.id)])
         #expect(bench.advance(by: .milliseconds(500)).events.isEmpty)
@@ -256,8 +256,8 @@ import PeerCacheTestTraits
         let dial = try #require(bench.handle(.connection(GossipMachine.inbound(9), .established(other))).dialIDs.first)
         let challenge = try #require(bench.handle(.connection(dial, .established(other))).pings(7).first)
         #expect(challenge.claims.map(\.status) == [.suspect], "we ask, nobody is dead so far")
-        let refuted = MemberClaim(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
-        let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, claims: [refuted])
+        let refuted = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
+        let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [refuted])
         #expect(bench.handle(.message(ack, from: peer.id, on: old)).events == [.addressConflict(peer.id, other.id)])
         // The conflict is already known, so further dials to the address do not trigger another challenge.
         for _ in 0..<3 {
@@ -283,8 +283,8 @@ import PeerCacheTestTraits
         }
         _ = meet(8)
         #expect(bench.advance(by: .milliseconds(401)).events == [.dead(peer.id, cause: .replaced)])
-        let back = MemberClaim(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
-        let events = bench.handle(.message(.claims(placement: 0, [back]), from: peer.id, on: old)).events
+        let back = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
+        let events = bench.handle(.message(.updates(placement: 0, [back]), from: peer.id, on: old)).events
         #expect(events.contains(.addressConflict(peer.id, other.id)) && bench.status(7) == .alive)
         #expect(meet(9).pings(7).isEmpty)
         #expect(bench.advance(by: .milliseconds(401)).events.isEmpty)
@@ -349,8 +349,8 @@ import PeerCacheTestTraits
     }
 
     private func learn(_ verdict: Member, _ bench: GossipBench, _ connection: ConnectionID) {
-        let claim = MemberClaim(verdict, withRecord: true)
-        _ = bench.handle(.message(.claims(placement: 0, [claim]), from: GossipBench.id(3), on: connection))
+        let claim = MemberUpdate(verdict, withRecord: true)
+        _ = bench.handle(.message(.updates(placement: 0, [claim]), from: GossipBench.id(3), on: connection))
     }
 
     @Test func wronglyDeclaredMemberIsNotifiedOnContactAndReturns() throws {
@@ -362,8 +362,8 @@ import PeerCacheTestTraits
         let contact = bench.handle(.connection(dial.id, .established(peer)))
         #expect(contact.claims(7).contains { $0.id == peer.id && $0.status == .dead } && bench.status(7) == .dead)
         let back = GossipBench.record(7, incarnation: 2)
-        let news = MemberClaim(Member(back, status: .alive), withRecord: false)
-        #expect(bench.handle(.message(.claims(placement: 0, [news]), from: peer.id, on: dial.id)).events == [.returned(back)])
+        let news = MemberUpdate(Member(back, status: .alive), withRecord: false)
+        #expect(bench.handle(.message(.updates(placement: 0, [news]), from: peer.id, on: dial.id)).events == [.returned(back)])
     }
 
     /// A paused member resumes with a suspicion in its socket buffers. It refutes that without knowing that it was also declared dead.
@@ -381,8 +381,8 @@ import PeerCacheTestTraits
         _ = bench.handle(.connection(1 << 62, .resetByPeer))
         let again = try #require(bench.nextDial()).id
         #expect(tells(bench.handle(.connection(again, .established(back)))))
-        let news = MemberClaim(Member(GossipBench.record(7, incarnation: 3), status: .alive), withRecord: false)
-        _ = bench.handle(.message(.claims(placement: 0, [news]), from: peer.id, on: again))
+        let news = MemberUpdate(Member(GossipBench.record(7, incarnation: 3), status: .alive), withRecord: false)
+        _ = bench.handle(.message(.updates(placement: 0, [news]), from: peer.id, on: again))
         _ = bench.handle(.connection(again, .resetByPeer))
         let last = try #require(bench.nextDial()).id
         #expect(!tells(bench.handle(.connection(last, .established(GossipBench.record(7, incarnation: 3))))))
@@ -394,8 +394,8 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
         _ = bench.accept(peer)
-        let news = MemberClaim(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: true)
-        let effects = bench.handle(.message(.claims(placement: 0, [news]), from: GossipBench.id(3), on: connection))
+        let news = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: true)
+        let effects = bench.handle(.message(.updates(placement: 0, [news]), from: GossipBench.id(3), on: connection))
         #expect(effects.claims(7).contains { $0.id == peer.id && $0.status == .dead && $0.incarnation == 1 })
     }
 

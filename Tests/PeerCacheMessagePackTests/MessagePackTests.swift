@@ -105,10 +105,10 @@ private struct Ladder: Encodable {
 
     /// Other encoders may choose different representations, or include fields that the decoded type does not have.
     @Test func alternativeEncodingsAndUnknownFieldsAreDecoded() throws {
-        struct Known: Codable, Equatable { var a: Double, b: Int? }
+        struct VoterState: Codable, Equatable { var a: Double, b: Int? }
         // {"x": [ext, {1: nil}], "a": 1, "b": 2.0}
         let bytes: [UInt8] = [0x83, 0xa1, 0x78, 0x92, 0xd4, 5, 9, 0x81, 1, 0xc0, 0xd9, 1, 0x61, 1, 0xa1, 0x62, 0xca, 0x40, 0, 0, 0]
-        #expect(try MessagePackDecoder.decode(Known.self, from: bytes) == Known(a: 1, b: 2))
+        #expect(try MessagePackDecoder.decode(VoterState.self, from: bytes) == VoterState(a: 1, b: 2))
         #expect(try MessagePackDecoder.decode([UInt8].self, from: [0x92, 7, 0xcc, 8]) == [7, 8])
         #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Int8.self, from: [0xcc, 200]) }
         #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(String.self, from: [0xa1, 0xff]) }

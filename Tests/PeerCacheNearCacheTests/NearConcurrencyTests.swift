@@ -25,16 +25,16 @@ import PeerCacheTestTraits
             }
             _ = store.usage
             store.sweep(nowMilliseconds: 0, entriesMax: 10)
-            calls.living.add(1, ordering: .relaxed)
+            calls.liveCount.add(1, ordering: .relaxed)
         }
     }
 
     @Test(.timeLimit(.minutes(1)), arguments: [1, 16])
     func deinitCanCallStore(shards: Int) {
-        let near = Near(entries: 100, cost: 100_000, shards: shards), calls = Tracked.Count()
+        let near = NearFixture(entries: 100, cost: 100_000, shards: shards), calls = Tracked.Count()
         var inserted = 0
         func insert(_ key: String, stamp: UInt64, expires: UInt64 = 1000, bytes: Int = 10) {
-            let hash = Near.hash(key)
+            let hash = NearFixture.hash(key)
             Array(key.utf8).withUnsafeBytes {
                 _ = near.store.insert(
                     Caller(near.store, hash: hash, calls: calls), hash: hash, cache: 1, key: $0, encodedBytes: bytes,
@@ -55,7 +55,7 @@ import PeerCacheTestTraits
 
     /// This test is most useful under Thread Sanitizer, but its checks also apply without it.
     @Test func concurrentOperationsStayWithinLimits() async {
-        let near = Near(entries: 200, cost: 60_000, shards: 4), count = Tracked.Count(), store = near.store
+        let near = NearFixture(entries: 200, cost: 60_000, shards: 4), count = Tracked.Count(), store = near.store
         await withTaskGroup(of: Bool.self) { group in
             for seed in 1...4 as ClosedRange<UInt64> {
                 group.addTask {
@@ -68,7 +68,7 @@ import PeerCacheTestTraits
                         case 60..<92: near.insert(key, number, stamp: UInt64(step), bytes: 100, count: count)
                         case 92..<97: near.invalidate(key, upTo: UInt64(step))
                         case 97: store.sweep(nowMilliseconds: 5, entriesMax: 30)
-                        case 98: store.raiseCacheFloor(1, to: Stamp(clock: UInt64(step / 2), origin: 0))
+                        case 98: store.raiseClearWatermark(1, to: Stamp(clock: UInt64(step / 2), origin: 0))
                         default: if step % 7 == 0 { store.removeAll() } else { _ = store.usage }
                         }
                         let usage = store.usage
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
     /// Lock-free readers run while a writer replaces and removes entries and grows the table. Every hit must return a live object that
     /// belongs to its key, and every object must be released exactly once.
     @Test(.timeLimit(.minutes(1))) func readersSeeConsistentRecordsDuringWrites() async {
-        let near = Near(entries: 3000, cost: 1 << 30, shards: 2), count = Tracked.Count(), store = near.store
+        let near = NearFixture(entries: 3000, cost: 1 << 30, shards: 2), count = Tracked.Count(), store = near.store
         let keys = (0..<600).map { $0 % 2 == 0 ? "\($0)" : "a key with memory of its own: \($0)" }
         let isOver = Tracked.Count(), hits = Tracked.Count()
         await withTaskGroup(of: Bool.self) { group in
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
                         isGood = isGood && value % keys.count == number
                         found += 1
                     }
-                    hits.living.add(found, ordering: .relaxed)
+                    hits.liveCount.add(found, ordering: .relaxed)
                     return isGood
                 }
             }
@@ -119,7 +119,7 @@ import PeerCacheTestTraits
                     if step % 10_000 == 0 { store.removeAll() }
                     if step % 256 == 0 { await Task.yield() }
                 }
-                isOver.living.store(1, ordering: .relaxed)
+                isOver.liveCount.store(1, ordering: .relaxed)
                 return true
             }
             for await isGood in group { #expect(isGood) }
@@ -133,9 +133,9 @@ import PeerCacheTestTraits
 
     @Test(.enabled(if: isCounting, "allocations cannot be counted here"), arguments: [1, 20, 21, 100])
     func hitDoesNotAllocate(keyBytes: Int) {
-        let near = Near(), key = [UInt8](repeating: 0x61, count: keyBytes), text = String(repeating: "a", count: keyBytes)
+        let near = NearFixture(), key = [UInt8](repeating: 0x61, count: keyBytes), text = String(repeating: "a", count: keyBytes)
         near.insert(text, 1)
-        let hash = Near.hash(text)
+        let hash = NearFixture.hash(text)
         var found = 0
         func hit(_ bytes: UnsafeRawBufferPointer) {
             if near.store.object(hash: hash, cache: 1, key: bytes, nowMilliseconds: 0) != nil { found += 1 }

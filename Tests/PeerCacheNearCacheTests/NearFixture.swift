@@ -5,8 +5,8 @@ import Synchronization
 /// An object to cache in tests. It counts its live instances, so that tests can detect leaks and double releases.
 final class Tracked: Sendable {
     final class Count: Sendable {
-        let living = Atomic<Int>(0)
-        var value: Int { living.load(ordering: .relaxed) }
+        let liveCount = Atomic<Int>(0)
+        var value: Int { liveCount.load(ordering: .relaxed) }
     }
 
     let value: Int
@@ -15,14 +15,14 @@ final class Tracked: Sendable {
     init(_ value: Int, _ count: Count? = nil) {
         self.value = value
         self.count = count
-        count?.living.add(1, ordering: .relaxed)
+        count?.liveCount.add(1, ordering: .relaxed)
     }
 
-    deinit { count?.living.subtract(1, ordering: .relaxed) }
+    deinit { count?.liveCount.subtract(1, ordering: .relaxed) }
 }
 
 /// Wraps a `NearStore` for tests, with strings as keys and plain numbers as stamps and times.
-struct Near {
+struct NearFixture {
     let store: NearStore
     var cache: UInt16 = 1
 

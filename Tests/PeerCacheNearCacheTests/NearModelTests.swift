@@ -23,14 +23,14 @@ import PeerCacheTestTraits
         }
 
         mutating func insert(_ key: String, _ value: Int, stamp: UInt64, expires: UInt64, now: UInt64) -> NearStore.Insertion {
-            guard stamp >= floors[Near.hash(key) >> 52, default: 0], stamp > cacheFloor else { return .superseded }
+            guard stamp >= floors[NearFixture.hash(key) >> 52, default: 0], stamp > cacheFloor else { return .superseded }
             if let held = held[key], held.stamp > stamp { return .superseded }
             held[key] = expires > now ? Held(value: value, stamp: stamp, expires: expires) : nil
             return expires > now ? .stored : .notStored
         }
 
         mutating func invalidate(_ key: String, upTo stamp: UInt64) {
-            floors[Near.hash(key) >> 52, default: 0] = max(stamp, floors[Near.hash(key) >> 52, default: 0])
+            floors[NearFixture.hash(key) >> 52, default: 0] = max(stamp, floors[NearFixture.hash(key) >> 52, default: 0])
             if let held = held[key], held.stamp < stamp { self.held[key] = nil }
         }
     }
@@ -46,7 +46,7 @@ import PeerCacheTestTraits
     }
 
     private func run(seed: UInt64, entriesMax: Int, costMax: Int, isRoomy: Bool) {
-        let near = Near(entries: entriesMax, cost: costMax, shards: 1 << (seed % 5))
+        let near = NearFixture(entries: entriesMax, cost: costMax, shards: 1 << (seed % 5))
         var random = SeededRandom(seed: seed), model = Model(), now: UInt64 = 0
         let count = Tracked.Count()
         for step in 0..<3000 {
@@ -73,7 +73,7 @@ import PeerCacheTestTraits
                 model.invalidate(key, upTo: stamp)
             case 93..<97: near.store.sweep(nowMilliseconds: now, entriesMax: 50)
             case 97:
-                near.store.raiseCacheFloor(1, to: Stamp(clock: now / 2, origin: 1))
+                near.store.raiseClearWatermark(1, to: Stamp(clock: now / 2, origin: 1))
                 model.cacheFloor = max(model.cacheFloor, now / 2)
             case 99 where step % 5 == 0:
                 near.store.removeAll()

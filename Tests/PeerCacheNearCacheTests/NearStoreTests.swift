@@ -6,7 +6,7 @@ import PeerCacheTestTraits
 /// Tests the near cache's lookups, invalidation and eviction on a single thread.
 @Suite(.realTime) struct NearStoreTests {
     @Test func entryIsFoundUntilItExpires() {
-        let near = Near()
+        let near = NearFixture()
         #expect(near.insert("k", 5, stamp: 3, expires: 100) == .stored)
         #expect(near.get("k", now: 99) == 5 && near.get("k", now: 100) == nil && near.get("other") == nil)
         #expect(near.insert("late", expires: 7, now: 7) == .notStored)
@@ -15,7 +15,7 @@ import PeerCacheTestTraits
     }
 
     @Test func equalKeysInDifferentCachesAreSeparateEntries() {
-        var near = Near()
+        var near = NearFixture()
         near.insert("k", 1)
         near.cache = 2
         #expect(near.get("k") == nil)
@@ -27,10 +27,10 @@ import PeerCacheTestTraits
 
     @Test(arguments: [0, 1, 19, 20, 21, 1024, 65_535])
     func keysOfAnyLengthAreStoredAndCompared(length: Int) {
-        let near = Near()
+        let near = NearFixture()
         let key = String(repeating: "x", count: length)
         let other = length == 0 ? "y" : String(repeating: "x", count: length - 1) + "y"
-        let hash = Near.hash(key)  // Both keys use this hash, so that only their bytes differ.
+        let hash = NearFixture.hash(key)  // Both keys use this hash, so that only their bytes differ.
         #expect(near.insert(key, 1, hash: hash) == .stored && near.get(other, hash: hash) == nil)
         #expect(near.insert(other, 2, hash: hash) == .stored)
         #expect(near.get(key, hash: hash) == 1 && near.get(other, hash: hash) == 2 && near.get(key + "z", hash: hash) == nil)
@@ -40,8 +40,8 @@ import PeerCacheTestTraits
     /// Every byte of an inline key must be compared, whichever word of the record it is packed into.
     @Test func keysThatDifferInOneByteAreDistinct() {
         for length in 1...24 {
-            let near = Near(), bytes = (0..<length).map { UInt8(97 + $0) }
-            let key = String(decoding: bytes, as: UTF8.self), hash = Near.hash(key)
+            let near = NearFixture(), bytes = (0..<length).map { UInt8(97 + $0) }
+            let key = String(decoding: bytes, as: UTF8.self), hash = NearFixture.hash(key)
             #expect(near.insert(key, 1, hash: hash) == .stored && near.get(key, hash: hash) == 1)
             for position in 0..<length {
                 var other = bytes
@@ -55,17 +55,17 @@ import PeerCacheTestTraits
     }
 
     @Test func insertThatIsNotStoredStillRemovesOlderEntry() {
-        let near = Near(entries: 10, cost: 8000)
+        let near = NearFixture(entries: 10, cost: 8000)
         near.insert("k", 1, stamp: 1)
         #expect(near.insert("k", 2, stamp: 2, bytes: 1000) == .notStored)  // The value exceeds an eighth of the cost limit.
         #expect(near.get("k") == nil && near.store.usage.entries == 0 && near.store.usage.cost == 0)
         #expect(near.insert(String(repeating: "x", count: 65_536)) == .notStored)
         #expect(near.insert("k", bytes: .max) == .notStored && near.insert("k", bytes: .min) == .stored)
-        #expect(Near(entries: 0).insert("k") == .notStored && Near(cost: -5).insert("k") == .notStored)
+        #expect(NearFixture(entries: 0).insert("k") == .notStored && NearFixture(cost: -5).insert("k") == .notStored)
     }
 
     @Test func olderStampIsSupersededAndEqualStampRenewsExpiry() {
-        let near = Near()
+        let near = NearFixture()
         near.insert("k", 1, stamp: 5, expires: 10)
         #expect(near.insert("k", 2, stamp: 4) == .superseded && near.get("k") == 1)
         #expect(near.insert("k", 3, stamp: 5, expires: 20) == .stored && near.get("k", now: 15) == 3)
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
 
     /// The key is invalidated while a read is in flight, and then the stale response arrives.
     @Test func invalidatedValueCannotBeInsertedAgain() {
-        let near = Near()
+        let near = NearFixture()
         near.insert("k", 1, stamp: 5)
         #expect(near.invalidate("k", upTo: 8) && near.get("k") == nil)
         #expect(near.insert("k", 1, stamp: 5) == .superseded && near.get("k") == nil)
@@ -86,7 +86,7 @@ import PeerCacheTestTraits
     }
 
     @Test func evictionAndRemoveAllDoNotRaiseWatermarks() {
-        let near = Near(entries: 1)
+        let near = NearFixture(entries: 1)
         near.insert("a", 1, stamp: 5)
         near.insert("b", 2, stamp: 9)
         #expect(near.get("a") == nil && near.insert("a", 1, stamp: 5) == .stored && near.get("b") == nil)
@@ -95,18 +95,18 @@ import PeerCacheTestTraits
     }
 
     @Test func clearingCacheTurnsOlderEntriesIntoMissesImmediately() {
-        var near = Near()
+        var near = NearFixture()
         for key in 1...100 { near.insert("\(key)", key, stamp: UInt64(key)) }
         near.cache = 300
         near.insert("other cache", 7)
-        near.store.raiseCacheFloor(1, to: Stamp(clock: 50, origin: 1))
+        near.store.raiseClearWatermark(1, to: Stamp(clock: 50, origin: 1))
         #expect(near.get("other cache") == 7)
         near.cache = 1
         for key in 1...100 { #expect(near.get("\(key)") == (key > 50 ? key : nil)) }
         #expect(near.insert("new", stamp: 50) == .superseded && near.insert("new", stamp: 51) == .stored)
-        near.store.raiseCacheFloor(1, to: Stamp(clock: 10, origin: 1))
+        near.store.raiseClearWatermark(1, to: Stamp(clock: 10, origin: 1))
         #expect(near.insert("newer", stamp: 50) == .superseded)
-        near.store.raiseCacheFloor(.max, to: Stamp(clock: 10, origin: 1))
+        near.store.raiseClearWatermark(.max, to: Stamp(clock: 10, origin: 1))
         near.cache = .max
         #expect(near.insert("of a cache that cannot be") == .superseded && near.get("of a cache that cannot be") == nil)
         let dropped = near.store.sweep(nowMilliseconds: 0, entriesMax: 1000)
@@ -114,19 +114,20 @@ import PeerCacheTestTraits
     }
 
     @Test func entriesOfPossiblyStaleSlotMissImmediatelyAndAreSweptLater() {
-        let near = Near()
+        let near = NearFixture()
         for key in 0..<400 { near.insert("\(key)", key) }
         func isSuspect(_ key: Int) -> Bool {
-            let slot = Slot(hash: Near.hash("\(key)"))
-            return slot.index % 2 == 0 || slot == Slot(hash: Near.hash("in flight"))
+            let slot = Slot(hash: NearFixture.hash("\(key)"))
+            return slot.index % 2 == 0 || slot == Slot(hash: NearFixture.hash("in flight"))
         }
-        let inFlight = near.store.token(hash: Near.hash("in flight"), cache: near.cache), slot = Slot(hash: Near.hash("in flight"))
-        near.store.suspect((0..<Slot.count).compactMap(Slot.init(index:)).filter { $0.index % 2 == 0 || $0 == slot })
+        let inFlight = near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache),
+            slot = Slot(hash: NearFixture.hash("in flight"))
+        near.store.markPossiblyStale((0..<Slot.count).compactMap(Slot.init(index:)).filter { $0.index % 2 == 0 || $0 == slot })
         for key in 0..<400 { #expect((near.get("\(key)") == nil) == isSuspect(key)) }
         // Responses to earlier requests are rejected too, but responses to new requests are stored.
         #expect(near.insert("in flight", token: inFlight) == .superseded)
         #expect(
-            near.insert("in flight", 5, token: near.store.token(hash: Near.hash("in flight"), cache: near.cache)) == .stored
+            near.insert("in flight", 5, token: near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache)) == .stored
                 && near.get("in flight") == 5)
         let dropped = near.store.sweep(nowMilliseconds: 0, entriesMax: 1000)
         #expect(dropped == (0..<400).count(where: isSuspect))
@@ -135,24 +136,24 @@ import PeerCacheTestTraits
     }
 
     @Test func markingCacheAsPossiblyStaleDoesNotAffectOtherCaches() {
-        var near = Near()
+        var near = NearFixture()
         for cache in 1...2 as ClosedRange<UInt16> {
             near.cache = cache
             near.insert("k", Int(cache))
         }
-        let inFlight = near.store.token(hash: Near.hash("in flight"), cache: 2)
-        near.store.suspect(cache: 2)
+        let inFlight = near.store.token(hash: NearFixture.hash("in flight"), cache: 2)
+        near.store.markPossiblyStale(cache: 2)
         #expect(near.get("k") == nil && near.insert("in flight", token: inFlight) == .superseded)
         #expect(near.insert("k", 3) == .stored && near.get("k") == 3)
         near.cache = 1
         #expect(near.get("k") == 1)
-        near.store.suspect(cache: .max)
+        near.store.markPossiblyStale(cache: .max)
         #expect(near.get("k") == 1)
     }
 
     @Test func invalidateByHashDropsOlderEntriesOfAllMatchingKeys() {
-        let near = Near(shards: 1)
-        let hash = Near.hash("k")
+        let near = NearFixture(shards: 1)
+        let hash = NearFixture.hash("k")
         for (key, stamp) in [("a", 1), ("b", 2), ("c", 3), ("a key of more than twenty bytes", 2)] as [(String, UInt64)] {
             near.insert(key, stamp: stamp, hash: hash)
         }
@@ -162,7 +163,7 @@ import PeerCacheTestTraits
     }
 
     @Test func sweepResumesWhereLastSweepStopped() {
-        let near = Near(entries: 10_000, cost: 1 << 30)
+        let near = NearFixture(entries: 10_000, cost: 1 << 30)
         for key in 0..<4000 { near.insert("\(key)", expires: key % 2 == 0 ? 50 : 100) }
         var dropped = 0
         for _ in 0..<100 { dropped += near.store.sweep(nowMilliseconds: 60, entriesMax: 100) }
@@ -174,7 +175,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [1, 2, 16, 17])
     func hitGivesEntrySecondChance(shards: Int) {
-        let near = Near(entries: 400, cost: 1 << 30, shards: shards)
+        let near = NearFixture(entries: 400, cost: 1 << 30, shards: shards)
         for key in 0..<2000 {
             near.insert("\(key)", key)
             for hot in 0..<20 { _ = near.get("\(hot)") }
@@ -185,7 +186,7 @@ import PeerCacheTestTraits
 
     /// Frequently used keys stay cached even if they are idle during a scan of cold keys. CLOCK alone would evict them, as LRU would.
     @Test(arguments: [1, 16]) func scanOfColdKeysDoesNotFlushStore(shards: Int) {
-        let near = Near(entries: 800, cost: 1 << 30, shards: shards)
+        let near = NearFixture(entries: 800, cost: 1 << 30, shards: shards)
         for round in 0..<4 {
             for key in 0..<400 where near.get("hot \(key)") == nil { near.insert("hot \(key)", key) }
             for key in 0..<600 where near.get("warm \(round) \(key)") == nil { near.insert("warm \(round) \(key)", key) }
@@ -202,8 +203,8 @@ import PeerCacheTestTraits
     }
 
     @Test func tinyStoresRespectTheirLimits() {
-        #expect(Near(entries: 0, cost: 0).insert("k") == .notStored)
-        let near = Near(entries: 2, cost: 4096)
+        #expect(NearFixture(entries: 0, cost: 0).insert("k") == .notStored)
+        let near = NearFixture(entries: 2, cost: 4096)
         for key in 0..<50 { #expect(near.insert("\(key)") == .stored) }
         #expect(near.store.usage.entries == 2)
     }
@@ -211,7 +212,7 @@ import PeerCacheTestTraits
     /// At most 64 keys with the same hash fit, and they displace at most that many other keys.
     @Test func collidingKeysDisplaceBoundedNumberOfOtherKeys() {
         let count = Tracked.Count()
-        let near = Near(entries: 100_000, cost: 1 << 30, shards: 1)
+        let near = NearFixture(entries: 100_000, cost: 1 << 30, shards: 1)
         for key in 0..<500 { near.insert("ordinary \(key)", key) }
         for key in 0..<10_000 {
             #expect(near.insert("hostile \(key)", key, count: count, hash: 0x5555_5555_0000_0003) == .stored)
@@ -230,7 +231,7 @@ import PeerCacheTestTraits
     @Test func destroyingStoreReleasesItsObjects() {
         let count = Tracked.Count()
         do {
-            let near = Near()
+            let near = NearFixture()
             for key in 0..<500 { near.insert("a long key that has its own memory \(key)", count: count) }
             #expect(count.value == 500)
         }

@@ -65,13 +65,13 @@ import PeerCacheTestTraits
     /// During a deploy that makes the cache strict, a peer still on the old version reports a write that a dead owner had acknowledged.
     @Test func writeAcknowledgedInPrimaryBackupModeRemovesOlderValues() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
-            let key = caches[0].core.key(1.keyBytes)
+            let key = caches[0].untyped.key(1.keyBytes)
             try await caches[0].set(1, "old")
             let owner = try #require(peers[0].cluster.table.routing.owner(key.hash))
-            let sender = try #require(caches.first { $0.core.cluster.me != owner }).core, stamp = sender.cluster.mint(above: .zero)
+            let sender = try #require(caches.first { $0.untyped.cluster.me != owner }).untyped, stamp = sender.cluster.mint(above: .zero)
             let message = sender.message(.removeOlder(than: stamp), key: key.bytes)
-            #expect(await sender.cluster.call(owner, message, patience: Patience(.seconds(5))).status == .ok)
-            #expect(caches.first { $0.core.cluster.me == owner }?.core.held(key) == nil)
+            #expect(await sender.cluster.call(owner, message, timeout: RequestTimeout(.seconds(5))).status == .ok)
+            #expect(caches.first { $0.untyped.cluster.me == owner }?.untyped.storedValue(key) == nil)
         }
     }
 
@@ -116,7 +116,7 @@ import PeerCacheTestTraits
     }
 
     @Test func peerIsNotReadyWithTooFewPeersForAStrictCache() async throws {
-        try await runAlone(testConfiguration { $0.minimumPeers = 1 }) { peer in
+        try await withRunningPeer(testConfiguration { $0.minimumPeers = 1 }) { peer in
             try await eventually("ready") { peer.readiness.isReady }
             _ = cache(peer)
             try await eventually("readiness reports the reason") {
@@ -141,7 +141,7 @@ import PeerCacheTestTraits
                 let seed = try #require(peers[0].address)
                 let peer = try CachePeer(configuration: testConfiguration(seeds: [seed]) { $0.minimumPeers = 2 })
                 let late = cache(peer)
-                try await gracefully(peer) {
+                try await withGracefulShutdown(peer) {
                     try await eventually("four peers are voting") { isVoting(peers + [peer]) }
                     for key in 0..<100 where try await late.get(key) != "value \(key)" {
                         Issue.record("round \(round): key \(key) is gone")
@@ -160,7 +160,7 @@ import PeerCacheTestTraits
     /// watermark.
     @Test func aVoterThatMissedWritesIsRepaired() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
-            let cores = caches.map(\.core), lagging = cores[2]
+            let cores = caches.map(\.untyped), lagging = cores[2]
             let hashes = (0..<40).map { cores[0].hash($0.keyBytes) }
             for (key, hash) in hashes.enumerated() {
                 let stamp = peers[0].cluster.mint(above: .zero)
@@ -168,11 +168,11 @@ import PeerCacheTestTraits
                     let content = Content.value(.init(string: "value \(key)"), ttl: nil, isFill: false)
                     _ = core.key(key.keyBytes).withView { key in content.withView { core.apply($0, to: key, stamp: stamp) } }
                 }
-                if key.isMultiple(of: 4) { lagging.store.raiseFloor(of: BucketIndex(hash: hash), to: stamp) }
+                if key.isMultiple(of: 4) { lagging.store.raiseWatermark(of: BucketIndex(hash: hash), to: stamp) }
                 peers[key % 2].engine.replicator.missed(hash, by: peers[2].cluster.me)
             }
             let dropped = Set(stride(from: 0, to: 40, by: 4).map { BucketIndex(hash: hashes[$0]) })
-            func isHeld(_ key: Int) -> Bool { lagging.held(lagging.key(key.keyBytes)) != nil }
+            func isHeld(_ key: Int) -> Bool { lagging.storedValue(lagging.key(key.keyBytes)) != nil }
             try await eventually("the voter is repaired") {
                 hashes.indices.allSatisfy { isHeld($0) || dropped.contains(BucketIndex(hash: hashes[$0])) }
             }

@@ -43,7 +43,7 @@ import PeerCacheTestTraits
         answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
         _ body: (CachePeer, Cache<Int, Int>, ScriptedPeer) async throws -> Void
     ) async throws {
-        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: options)
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
         } _: { peer, cache, _ in
             let life = peer.cluster.life
             try await eventually("the peer has started") { life.isRunning }
-            life.found(false)
+            life.setJoined(false)
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 group.addTask {
@@ -118,9 +118,9 @@ import PeerCacheTestTraits
                     default: _ = try await cache.keys()
                     }
                 }
-                try await eventually("the call waits") { if case .searching(_, _?) = life.now { true } else { false } }
+                try await eventually("the call waits") { if case .discovering(_, _?) = life.currentPhase { true } else { false } }
                 try await ClusterClock.sleep(for: .milliseconds(400))
-                life.found(true)
+                life.setJoined(true)
                 try await eventually("the owner has received a request") { firstTimeout.withLock { $0 != nil } }
                 #expect(try #require(firstTimeout.withLock { $0 }) <= 600)
             }
@@ -154,7 +154,7 @@ import PeerCacheTestTraits
 
     /// With `ackedBy: 2` the keys are written individually, and the last one starts only when an earlier one has finished.
     @Test func individualWritesOfSetManyShareOneDeadline() async throws {
-        let width = LoadPace.widthMax, received = Lock(0)
+        let width = LoadLimiter.maxConcurrency, received = Lock(0)
         try await withScriptedOwner(options: .init(copies: 3, ackedBy: 2)) { request, connection, peer in
             guard request.kind == .set else { return false }
             let isEarly = received.withLock { exchange(&$0, with: $0 + 1) } < width
@@ -169,7 +169,7 @@ import PeerCacheTestTraits
     }
 
     @Test func largeValuesGetMoreTime() async throws {
-        try await runAlone(testConfiguration()) { peer in
+        try await withRunningPeer(testConfiguration()) { peer in
             let now = ClusterClock.monotonicNanoseconds
             #expect(peer.cluster.batchDeadline(keyCount: 10, byteCount: 20 << 20) >= now + 3 * peer.cluster.callTimeout)
         }
@@ -189,8 +189,9 @@ import PeerCacheTestTraits
         } _: { _, cache, owner in
             // Two of these values fit into one request. The owner acknowledges single writes at once.
             let value = ByteBuffer(repeating: 0, count: 60_000)
-            try? await cache.core.writeMany(
-                (0..<8).map { .init(key: cache.core.key($0.keyBytes), value: value) }, ttl: nil, since: ClusterClock.monotonicNanoseconds)
+            try? await cache.untyped.writeMany(
+                (0..<8).map { .init(key: cache.untyped.key($0.keyBytes), value: value) }, ttl: nil, since: ClusterClock.monotonicNanoseconds
+            )
             try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
             #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch used 700 of the 1000 ms")
         }
@@ -218,14 +219,17 @@ import PeerCacheTestTraits
         }
     }
 
-    private static func grantLock(to id: UInt64, on connection: PeerConnection, found: Found? = nil) {
-        respond(to: id, on: connection, with: LockReply(valueBytesMax: 1 << 20, looks: [Look(found: found, guardStamp: .zero)]).encoded())
+    private static func grantLock(to id: UInt64, on connection: PeerConnection, found: FoundValue? = nil) {
+        respond(
+            to: id, on: connection,
+            with: LockReply(valueBytesMax: 1 << 20, values: [VersionedValue(found: found, latestKnownStamp: .zero)]).encoded())
     }
 
     /// Locks key 1, and sleeps until `elapsed` after the lock's deadline.
     private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
         let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
-        let locked = try await LockedKeys([cache.core.key(1.keyBytes)], of: cache.core, .write, valueBytesMax: nil, deadline: deadline)
+        let locked = try await LockedKeys(
+            [cache.untyped.key(1.keyBytes)], of: cache.untyped, .write, valueBytesMax: nil, deadline: deadline)
         try await ClusterClock.sleep(for: elapsed + .nanoseconds(deadline - ClusterClock.monotonicNanoseconds))
         return try #require(locked)
     }
@@ -260,29 +264,30 @@ import PeerCacheTestTraits
             if request.kind == .lock { Self.grantLock(to: request.id, on: connection) }
             return request.kind == .lock
         } _: { _, cache, owner in
-            let locked = try await lock(cache, thenSpend: .seconds(2)), timeout = Patience(.seconds(60))
+            let locked = try await lock(cache, thenSpend: .seconds(2)), timeout = RequestTimeout(.seconds(60))
             do {
                 defer { stall.signal() }
                 // This call returns when the connection has declared the owner unresponsive.
-                _ = await cache.core.cluster.call(owner.id, cache.core.message(.inspect), patience: timeout, leavesSilent: true)
+                _ = await cache.untyped.cluster.call(owner.id, cache.untyped.message(.inspect), timeout: timeout, failsIfUnresponsive: true)
                 try await expectBothAttemptsToFail(locked)
             }
-            _ = await cache.core.cluster.call(owner.id, Message(.readClock), patience: timeout)
+            _ = await cache.untyped.cluster.call(owner.id, Message(.readClock), timeout: timeout)
             #expect(owner.count(of: .change) + owner.count(of: .look) == 0)
         }
     }
 
     /// A lock first completes a pending removal of its key, and fetches a large value with a request of its own.
     @Test(arguments: [RequestKind.remove, .get]) func stepsOfLockingKeepTheDeadlineOfTheLock(step: RequestKind) async throws {
-        let large = Found(bytes: ByteBuffer(repeating: 0, count: 100_000), object: nil, stamp: .zero, ttlMilliseconds: nil, source: .own)
+        let large = FoundValue(
+            bytes: ByteBuffer(repeating: 0, count: 100_000), object: nil, stamp: .zero, ttlMilliseconds: nil, source: .own)
         let shortestTimeout = Lock(UInt32.max)
         try await withScriptedOwner { request, connection, _ in
             if request.kind == step { shortestTimeout.withLock { $0 = min($0, request.deadlineMilliseconds) } }
             if request.kind == .lock { Self.grantLock(to: request.id, on: connection, found: large) }
             return request.kind == .lock || request.kind == step
         } _: { peer, cache, _ in
-            let core = cache.core, key = 1.keyBytes
-            if step == .remove { core.pendingRemovals.remember(.key(HeldKey(core.key(key), of: core))) }
+            let core = cache.untyped, key = 1.keyBytes
+            if step == .remove { core.pendingRemovals.enqueue(.key(OwnedKey(core.key(key), of: core))) }
             try await eventually("a request has less time than requestTimeout") {
                 let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
                 _ = try? await ByteCache(peer, cache.name).lock([key], .read, valueBytesMax: 1 << 20, until: deadline)

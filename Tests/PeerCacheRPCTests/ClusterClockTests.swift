@@ -13,7 +13,7 @@ import PeerCacheTestTraits
     @Test(arguments: [3600, -3600]) func peerWithASkewedClockJoinsAndWorks(seconds: Int64) async throws {
         let wrong = ClusterClock(wall: { UInt64(Int64(ClusterClock.wallMilliseconds) + seconds * 1000) })
         let first = try CachePeer(configuration: testConfiguration(), me: .random(), clock: ClusterClock(ageMilliseconds: 3_600_000))
-        let source = LateSource()
+        let source = DelayedDiscovery()
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { try await first.run() }
@@ -40,7 +40,7 @@ import PeerCacheTestTraits
     }
 
     /// A discovery source that returns no addresses until the test supplies one.
-    private final class LateSource: PeerDiscovery {
+    private final class DelayedDiscovery: PeerDiscovery {
         private let addresses = Lock<[String]>([])
         func found(_ address: String) { addresses.withLock { $0 = [address] } }
         func peers() async throws -> [String] { addresses.withLock { $0 } }

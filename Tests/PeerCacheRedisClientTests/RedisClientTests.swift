@@ -72,7 +72,7 @@ import PeerCacheTestTraits
     }
 
     @Test func unsupportedServersAreRejectedWithAReason() throws {
-        func state(_ info: String) throws -> String { try RedisTierStore.state(RedisTierStore.info([.bytes(Array(info.utf8))])) }
+        func state(_ info: String) throws -> String { try RedisTierStore.datasetID(RedisTierStore.info([.bytes(Array(info.utf8))])) }
         #expect(try state("# Server\r\nredis_mode:standalone\r\nrun_id:abc\r\nrole:master\r\n") == "abc")
         // A server that was temporarily a replica keeps its `run_id`, but may have lost earlier writes.
         let before = try state("run_id:abc\r\nrole:master\r\nmaster_replid:1\r\n")
@@ -82,7 +82,7 @@ import PeerCacheTestTraits
             ("redis_mode:sentinel", "Sentinel"), ("server_mode:cluster", "cluster"), ("run_id:a\r\nrole:slave", "replica"),
             ("role:master", "run_id"),
         ] {
-            let error = #expect(throws: RedisTierStore.Problem.self) { try state(info + "\r\n") }
+            let error = #expect(throws: RedisTierStore.ServerError.self) { try state(info + "\r\n") }
             #expect("\(try #require(error))".contains(reason))
         }
     }

@@ -49,9 +49,9 @@ import PeerCacheTestTraits
         func caches(_ cluster: TestCluster) -> [Cache<Int, String>] { cluster.peers.map(cache) }
 
         /// Disconnects `peers` from the region `others`, or reconnects them if `others` is nil.
-        func cut(_ peers: [CachePeer], from others: TestCluster?) async throws {
+        func setPartition(_ peers: [CachePeer], from others: TestCluster?) async throws {
             for peer in peers {
-                peer.regions?.links.forEach { ($0.observer as? CachePeer)?.cutOff(from: others?.peers.compactMap(\.address) ?? []) }
+                peer.regions?.links.forEach { ($0.observer as? CachePeer)?.partition(from: others?.peers.compactMap(\.address) ?? []) }
             }
             if others == nil { return }
             try await eventually("the remote region is unreachable") {
@@ -144,7 +144,7 @@ import PeerCacheTestTraits
             regions.rows.write("old", to: 0..<50)
             try await regions.expect(regions.us, 0..<50, "old")
             let before = regions.eu.peers
-            try await regions.cut(before, from: regions.us)
+            try await regions.setPartition(before, from: regions.us)
             regions.rows.write("new", to: 0..<50)
             for key in 0..<25 { try await regions.caches(regions.eu)[key % 2].remove(key) }
             try await eventually("the invalidations are queued") {
@@ -152,11 +152,11 @@ import PeerCacheTestTraits
             }
             try await regions.expect(regions.us, 0..<25, "old")
             let added = try await regions.eu.join()
-            try await regions.cut([added], from: regions.us)
+            try await regions.setPartition([added], from: regions.us)
             for peer in before { try await regions.eu.stop(peer) }
             for key in 25..<50 { try await regions.cache(added).remove(key) }
             try await regions.expect(regions.us, 0..<50, "old")
-            try await regions.cut([added], from: nil)
+            try await regions.setPartition([added], from: nil)
             try await regions.expect(regions.us, 0..<50, "new")
         }
     }
@@ -166,7 +166,7 @@ import PeerCacheTestTraits
             regions.rows.write("old", to: 0..<50)
             try await regions.expect(regions.us, 0..<50, "old")
             let owner = regions.eu.peers[0], cache = regions.cache(owner)
-            try await regions.cut([owner], from: regions.us)
+            try await regions.setPartition([owner], from: regions.us)
             var keys: [Int] = []
             for key in 0..<50 where try await cache.explain(key).isOwnedHere { keys.append(key) }
             regions.rows.write("new", to: 0..<50)
@@ -205,9 +205,9 @@ import PeerCacheTestTraits
             for cluster in [regions.eu, regions.us] {
                 try await eventually("the owners know of all writes to their keys") {
                     cluster.clock.advance(by: .seconds(1))
-                    return regions.caches(cluster).map(\.core).allSatisfy { cache in
+                    return regions.caches(cluster).map(\.untyped).allSatisfy { cache in
                         (0...30).allSatisfy {
-                            (cache.observers.last as? PeerCacheRegions.Regions)?.mayTell(of: cache, cache.key($0.keyBytes)) == false
+                            (cache.observers.last as? PeerCacheRegions.Regions)?.hasUnsentWrite(of: cache, cache.key($0.keyBytes)) == false
                         }
                     }
                 }
@@ -259,14 +259,14 @@ import PeerCacheTestTraits
                 $0.identity.region = "eu"
                 $0.otherRegions = ["us": .peers(["\(ClosedPorts.first)"])]
             })
-        try await gracefully(eu) {
+        try await withGracefulShutdown(eu) {
             try await eventually("the peer listens") { eu.address != nil }
             let us = try CachePeer(
                 configuration: testConfiguration(seeds: [eu.address].compactMap(\.self)) {
                     $0.identity.region = "us"
                     $0.otherRegions = ["eu": .peers(["\(ClosedPorts.first)"])]
                 })
-            try await gracefully(us) {
+            try await withGracefulShutdown(us) {
                 try await eventually("readiness reports the reason") { us.readiness.reasons.contains { $0.contains("otherRegions") } }
                 #expect(us.snapshot().memberCount == 1 && eu.snapshot().memberCount == 1)
             }

@@ -13,7 +13,7 @@ import PeerCacheTestTraits
         for seed in Seeds.chosen(1...count) {
             var regions = SimulatedValues(seed: seed)
             if let problem = regions.run() { Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)") }
-            followed += regions.followed
+            followed += regions.replicatedCount
             conflicts += regions.conflicts
         }
         #expect(followed > 0 && conflicts > 0)
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
             var region = SimulatedRegion(seed: seed)
             if let problem = region.run() { Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)") }
             writes += region.writes
-            outdated += region.outdated
+            outdated += region.staleReads
         }
         // Guard against a vacuous pass in which no invalidation was ever needed.
         #expect(writes > 0 && outdated > 0)

@@ -10,49 +10,49 @@ import PeerCacheTesting
 /// A model of value replication between two regions in virtual time, used by `SimulatedRegionTests`. Both regions write keys, sometimes
 /// concurrently. Messages are delayed or lost, and keys change owners.
 ///
-/// Production code (`RegionAnswer`, `Outbox`, `RecentCopies`) decides whether a value may be replicated. All times are in milliseconds.
+/// Production code (`RegionResponse`, `Outbox`, `RecentReplicatedWrites`) decides whether a value may be replicated. All times are in milliseconds.
 struct SimulatedValues {
-    private struct Copy {
+    private struct CachedEntry {
         /// The cached version. If it is nil, the key has no value and `stamp` is the stamp of that absence.
         var version: Int?
         var stamp: UInt64
     }
     private struct Region {
         var clock: UInt64
-        var copies: [Copy]
+        var entries: [CachedEntry]
         /// The owner of each key, which is peer 0 or peer 1.
         var owners = [Int](repeating: 0, count: SimulatedValues.keys)
         /// The outboxes, indexed by peer and then by destination region.
-        var ledgers: [[Outbox]]
-        var recent = [RecentCopies(), RecentCopies()]
+        var outboxes: [[Outbox]]
+        var recent = [RecentReplicatedWrites(), RecentReplicatedWrites()]
     }
     private enum Request {
         case drop(same: Int?), ask(seen: UInt64), bring(seen: UInt64, version: Int)
     }
     /// A change in transit, with its sending region and peer and its destination region.
-    private struct Way {
+    private struct Transfer {
         let region: Int, peer: Int, other: Int
         let change: Outbox.Change
         var key: Int { Int(change.key.bytes[0]) }
     }
     private enum Event {
         /// A request arrives. `answeredAt` is when its response arrives, or nil if the response is lost or too late.
-        case arrives(Way, Request, after: RegionAnswer, asks: Int, answeredAt: Int64?)
-        case answered(Way, Request, RegionAnswer, after: RegionAnswer, asks: Int)
+        case arrives(Transfer, Request, after: RegionResponse, asks: Int, answeredAt: Int64?)
+        case answered(Transfer, Request, RegionResponse, after: RegionResponse, asks: Int)
         /// The sender replicates the value if the response allows it.
-        case follows(Way, RegionAnswer, asks: Int)
+        case follows(Transfer, RegionResponse, asks: Int)
         case loaded(region: Int, key: Int, version: Int, seen: UInt64)
     }
 
-    private static let keys = 3, patience: Int64 = 2_000
+    private static let keys = 3, timeout: Int64 = 2_000
     private var random: SeededRandom
     private var now: Int64 = 1_000_000
     private var events: [(at: Int64, event: Event)] = []
     private var regions: [Region]
     private var rows = [Int](repeating: 1, count: SimulatedValues.keys)
     private var writtenAt = [Int64](repeating: 0, count: SimulatedValues.keys)
-    private let losses: Double, slowest: Int64, moves: Bool
-    private(set) var followed = 0, conflicts = 0
+    private let lossRate: Double, maxDelay: Int64, movesKeys: Bool
+    private(set) var replicatedCount = 0, conflicts = 0
 
     init(seed: UInt64) {
         var random = SeededRandom(seed: seed)
@@ -60,12 +60,12 @@ struct SimulatedValues {
         regions = (0..<2).map { _ in
             let clock = UInt64.random(in: 1...1_000_000, using: &random)
             return Region(
-                clock: clock, copies: Array(repeating: Copy(version: nil, stamp: clock), count: Self.keys),
-                ledgers: (0..<2).map { _ in (0..<2).map { _ in Outbox(bytesMax: 10_000) } })
+                clock: clock, entries: Array(repeating: CachedEntry(version: nil, stamp: clock), count: Self.keys),
+                outboxes: (0..<2).map { _ in (0..<2).map { _ in Outbox(bytesMax: 10_000) } })
         }
-        losses = Bool.random(using: &random) ? 0 : 0.1
-        slowest = Bool.random(using: &random) ? 90 : 3_000
-        moves = Bool.random(using: &random)
+        lossRate = Bool.random(using: &random) ? 0 : 0.1
+        maxDelay = Bool.random(using: &random) ? 90 : 3_000
+        movesKeys = Bool.random(using: &random)
         self.random = random
     }
 
@@ -74,23 +74,25 @@ struct SimulatedValues {
     mutating func run() -> String? {
         for _ in 0..<4 {
             for _ in 0..<Int.random(in: 1...12, using: &random) {
-                pass(Int64.random(in: 0...(Bool.random(using: &random) ? 100 : 1_500), using: &random))
+                advance(Int64.random(in: 0...(Bool.random(using: &random) ? 100 : 1_500), using: &random))
                 let region = Int.random(in: regions.indices, using: &random), key = Int.random(in: 0..<Self.keys, using: &random)
-                if moves, Int.random(in: 0..<10, using: &random) == 0 { move(key, in: region) }
+                if movesKeys, Int.random(in: 0..<10, using: &random) == 0 { move(key, in: region) }
                 if Int.random(in: 0..<3, using: &random) == 0 { read(key, in: region) } else { write(key, in: region) }
             }
             // Once writes stop, every cached value must be the latest, and a final uncontended write must reach both regions.
-            pass(80_000)
+            advance(80_000)
             let uncontendedKey = Int.random(in: 0..<Self.keys, using: &random)
             write(uncontendedKey, in: Int.random(in: regions.indices, using: &random))
-            pass(80_000)
+            advance(80_000)
             for (number, region) in regions.enumerated() {
                 for key in 0..<Self.keys {
-                    let version = region.copies[key].version
+                    let version = region.entries[key].version
                     if let version, version < rows[key] {
                         return "region \(number) has version \(version) of key \(key), but the latest is \(rows[key])"
                     }
-                    if key == uncontendedKey, version == nil, losses == 0, slowest < 100 { return "region \(number) never got key \(key)" }
+                    if key == uncontendedKey, version == nil, lossRate == 0, maxDelay < 100 {
+                        return "region \(number) never got key \(key)"
+                    }
                 }
             }
         }
@@ -109,18 +111,18 @@ struct SimulatedValues {
         if now - writtenAt[key] < 200 { conflicts += 1 }
         writtenAt[key] = now
         let stamp = mint(region), peer = regions[region].owners[key]
-        regions[region].copies[key] = Copy(version: rows[key], stamp: stamp)
+        regions[region].entries[key] = CachedEntry(version: rows[key], stamp: stamp)
         for other in regions.indices where other != region {
-            regions[region].ledgers[peer][other].note(
-                HeldKey(cache: CacheIndex(0), bytes: [UInt8(key)]), hash: hash(key), Stamp(clock: stamp, origin: 1))
+            regions[region].outboxes[peer][other].enqueue(
+                OwnedKey(cache: CacheIndex(0), bytes: [UInt8(key)]), hash: hash(key), Stamp(clock: stamp, origin: 1))
         }
     }
 
     private func hash(_ key: Int) -> UInt64 { publicHash("\(key)") }
 
     private mutating func read(_ key: Int, in region: Int) {
-        guard regions[region].copies[key].version == nil else { return }
-        let loaded = Event.loaded(region: region, key: key, version: rows[key], seen: regions[region].copies[key].stamp)
+        guard regions[region].entries[key].version == nil else { return }
+        let loaded = Event.loaded(region: region, key: key, version: rows[key], seen: regions[region].entries[key].stamp)
         events.append((now + Int64.random(in: 0...300, using: &random), loaded))
     }
 
@@ -130,104 +132,104 @@ struct SimulatedValues {
         for peer in 0..<2 { regions[region].recent[peer].moved(Slot(hash: hash(key)), from: PeerID(high: 0, low: UInt64(old + 1))) }
     }
 
-    /// Models ``Regions/mayTell(of:_:)``.
-    private func mayTell(_ way: Way) -> Bool {
+    /// Models ``Regions/hasUnsentWrite(of:_:)``.
+    private func mayHaveUnsentWrite(_ way: Transfer) -> Bool {
         let region = regions[way.other], peer = region.owners[way.key]
-        return region.recent[peer].hasMoved(Slot(hash: way.change.hash)) || region.ledgers[peer].contains { $0.covers(way.change.key) }
+        return region.recent[peer].hasMoved(Slot(hash: way.change.hash)) || region.outboxes[peer].contains { $0.covers(way.change.key) }
     }
 
     // MARK: Time and messages
 
-    private mutating func pass(_ time: Int64) {
+    private mutating func advance(_ time: Int64) {
         let end = now + time
         while now < end {
-            let next = events.map(\.at).min() ?? .max, isQuiet = regions.allSatisfy { $0.ledgers.allSatisfy { $0.allSatisfy(\.isEmpty) } }
+            let next = events.map(\.at).min() ?? .max, isQuiet = regions.allSatisfy { $0.outboxes.allSatisfy { $0.allSatisfy(\.isEmpty) } }
             now = min(end, max(now + 1, min(next, now + (isQuiet ? 5_000 : 20))))
             let due = events.filter { $0.at <= now }.sorted { $0.at < $1.at }
             events.removeAll { $0.at <= now }
             for (_, event) in due { handle(event) }
-            for region in regions.indices { for peer in 0..<2 { tell(region, peer) } }
+            for region in regions.indices { for peer in 0..<2 { sendChanges(region, peer) } }
         }
     }
 
-    private mutating func tell(_ region: Int, _ peer: Int) {
-        regions[region].recent[peer].tick(at: now, isHeld: false)
+    private mutating func sendChanges(_ region: Int, _ peer: Int) {
+        regions[region].recent[peer].tick(at: now, keepsRecords: false)
         for other in regions.indices where other != region {
-            for change in regions[region].ledgers[peer][other].take().changes {
-                let way = Way(region: region, peer: peer, other: other, change: change)
-                send(way, .drop(same: regions[region].copies[way.key].version))
+            for change in regions[region].outboxes[peer][other].nextBatch().changes {
+                let way = Transfer(region: region, peer: peer, other: other, change: change)
+                send(way, .drop(same: regions[region].entries[way.key].version))
             }
         }
     }
 
-    private mutating func delay() -> Int64 { Int64.random(in: 60...max(60, slowest), using: &random) }
+    private mutating func delay() -> Int64 { Int64.random(in: 60...max(60, maxDelay), using: &random) }
 
-    private mutating func isLost() -> Bool { Double.random(in: 0..<1, using: &random) < losses }
+    private mutating func isLost() -> Bool { Double.random(in: 0..<1, using: &random) < lossRate }
 
-    private mutating func send(_ way: Way, _ request: Request, after before: RegionAnswer = .none, asks: Int = 0) {
+    private mutating func send(_ way: Transfer, _ request: Request, after before: RegionResponse = .none, asks: Int = 0) {
         let arrivalTime = now + delay(), responseTime = arrivalTime + delay(), isDelivered = !isLost()
-        let isAnswered = isDelivered && !isLost() && responseTime - now < Self.patience
+        let isAnswered = isDelivered && !isLost() && responseTime - now < Self.timeout
         if isDelivered {
             events.append((arrivalTime, .arrives(way, request, after: before, asks: asks, answeredAt: isAnswered ? responseTime : nil)))
         }
-        if !isAnswered { events.append((now + Self.patience, .answered(way, request, .none, after: before, asks: asks))) }
+        if !isAnswered { events.append((now + Self.timeout, .answered(way, request, .none, after: before, asks: asks))) }
     }
 
     private mutating func handle(_ event: Event) {
         switch event {
         case .arrives(let way, let request, let before, let asks, let answeredAt):
-            let answer = arrive(way, request)
+            let answer = handleRequest(way, request)
             if let answeredAt { events.append((answeredAt, .answered(way, request, answer, after: before, asks: asks))) }
-        case .answered(let way, let request, let answer, let before, let asks): answered(way, request, answer, after: before, asks)
-        case .follows(let way, let answer, let asks): follow(way, after: answer, asks)
+        case .answered(let way, let request, let answer, let before, let asks): handleResponse(way, request, answer, after: before, asks)
+        case .follows(let way, let answer, let asks): replicate(way, after: answer, asks)
         case .loaded(let region, let key, let version, let seen):
-            guard regions[region].copies[key].stamp == seen else { return }
-            regions[region].copies[key] = Copy(version: version, stamp: mint(region))
+            guard regions[region].entries[key].stamp == seen else { return }
+            regions[region].entries[key] = CachedEntry(version: version, stamp: mint(region))
         }
     }
 
     /// Models ``RegionServer``.
-    private mutating func arrive(_ way: Way, _ request: Request) -> RegionAnswer {
-        let copy = regions[way.other].copies[way.key], wasWritten = mayTell(way)
+    private mutating func handleRequest(_ way: Transfer, _ request: Request) -> RegionResponse {
+        let copy = regions[way.other].entries[way.key], wasWritten = mayHaveUnsentWrite(way)
         var content: Int?
         switch request {
         case .drop(let same): if let same, copy.version == same { return answer(copy.stamp, wasWritten) }
-        case .ask(let seen): return copy.stamp == seen ? answer(seen, wasWritten) : .overtaken
+        case .ask(let seen): return copy.stamp == seen ? answer(seen, wasWritten) : .stampChanged
         case .bring(let seen, let version):
-            if copy.stamp != seen { return .overtaken }
+            if copy.stamp != seen { return .stampChanged }
             if wasWritten { return answer(seen, true) }
             content = version
-            followed += 1
+            replicatedCount += 1
         }
         let stamp = mint(way.other)
-        regions[way.other].copies[way.key] = Copy(version: content, stamp: stamp)
+        regions[way.other].entries[way.key] = CachedEntry(version: content, stamp: stamp)
         return answer(stamp, wasWritten)
     }
 
-    private func answer(_ stamp: UInt64, _ wasWritten: Bool) -> RegionAnswer {
+    private func answer(_ stamp: UInt64, _ wasWritten: Bool) -> RegionResponse {
         let stamp = Stamp(clock: stamp, origin: 1)
-        return wasWritten ? .unsure(stamp) : .done(stamp)
+        return wasWritten ? .possibleConflict(stamp) : .done(stamp)
     }
 
     /// Models the response handling in ``RegionLink``.
-    private mutating func answered(
-        _ way: Way, _ request: Request, _ answer: RegionAnswer, after before: RegionAnswer, _ asks: Int
+    private mutating func handleResponse(
+        _ way: Transfer, _ request: Request, _ answer: RegionResponse, after before: RegionResponse, _ asks: Int
     ) {
         if case .drop = request {
             let batch = Outbox.Batch(changes: [way.change])
-            if answer == .none { return regions[way.region].ledgers[way.peer][way.other].putBack(batch) }
-            _ = regions[way.region].ledgers[way.peer][way.other].told(batch)
+            if answer == .none { return regions[way.region].outboxes[way.peer][way.other].requeue(batch) }
+            _ = regions[way.region].outboxes[way.peer][way.other].acknowledge(batch)
         }
         if case .bring = request, case .done = answer { return }
-        events.append((now + (answer.isForLater ? 1_000 : 0), .follows(way, answer == .none ? before : answer, asks: asks + 1)))
+        events.append((now + (answer.needsDelay ? 1_000 : 0), .follows(way, answer == .none ? before : answer, asks: asks + 1)))
     }
 
-    private mutating func follow(_ way: Way, after answer: RegionAnswer, _ asks: Int) {
-        let region = regions[way.region], copy = region.copies[way.key]
+    private mutating func replicate(_ way: Transfer, after answer: RegionResponse, _ asks: Int) {
+        let region = regions[way.region], copy = region.entries[way.key]
         let isHeld = region.owners[way.key] == way.peer && copy.version != nil && copy.stamp == way.change.stamp.clock
         guard asks < 40 else { return }
         switch answer.next(isHeld: isHeld) {
-        case .bring(let seen): send(way, .bring(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
+        case .sendValue(let seen): send(way, .bring(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
         case .ask(let seen): send(way, .ask(seen: seen.clock), after: answer, asks: asks)
         case .stop: break
         }

@@ -6,7 +6,7 @@ import Testing
 // trailing closures, default arguments and switches without `default`. They must keep compiling and passing unmodified. Change them only to
 // add missing coverage.
 
-struct NotInTime: Error { var what: String }
+struct TimeoutError: Error { var what: String }
 
 func eventually(_ what: String, _ condition: () async throws -> Bool) async throws {
     let deadline = ContinuousClock.now + .seconds(60)
@@ -14,7 +14,7 @@ func eventually(_ what: String, _ condition: () async throws -> Bool) async thro
         if try await condition() { return }
         try await Task.sleep(for: .milliseconds(5))
     }
-    throw NotInTime(what: what)
+    throw TimeoutError(what: what)
 }
 
 func shopConfiguration(

@@ -44,7 +44,7 @@ import PeerCacheTestTraits
         }
         let number = try #require(cluster.start(seat: 4, advertised: SimulatedCluster.address(0)))
         cluster.advance(by: 300 * second)
-        #expect(refuted == 0 && cluster.wrongVerdicts.isEmpty, "PEERCACHE_SEED=\(seed): \(cluster.wrongVerdicts)")
+        #expect(refuted == 0 && cluster.falsePositives.isEmpty, "PEERCACHE_SEED=\(seed): \(cluster.falsePositives)")
         #expect(conflicts > 0 && cluster.holders(of: number) == 5)
         expectAgreement(cluster, within: 1, "one view")
     }
@@ -152,7 +152,7 @@ import PeerCacheTestTraits
         let cluster = cluster(6)
         cluster.apply(.cutOneWay(from: 1, to: 4, for: 120 * second))
         cluster.advance(by: 150 * second)
-        #expect(cluster.wrongVerdicts.isEmpty && cluster.counts.dead == 0)
+        #expect(cluster.falsePositives.isEmpty && cluster.counts.dead == 0)
         expectAgreement(cluster, within: 15, "six peers")
     }
 
@@ -184,7 +184,7 @@ import PeerCacheTestTraits
         let cluster = cluster(8)
         for seat in 0..<3 { cluster.apply(.slow(seat, by: 60_000_000, for: 120 * second)) }
         cluster.advance(by: 150 * second)
-        #expect(cluster.wrongVerdicts.isEmpty)
+        #expect(cluster.falsePositives.isEmpty)
         expectAgreement(cluster, within: 30, "eight peers")
     }
 
@@ -203,7 +203,7 @@ import PeerCacheTestTraits
         let cluster = cluster(4)
         cluster.apply(.clone(1, to: 6))
         cluster.advance(by: 60 * second)
-        #expect(cluster.counts.redrawn >= 1)
+        #expect(cluster.counts.identityChanges >= 1)
         expectAgreement(cluster, within: 60, "five peers")
         #expect(cluster.present.count == 5)
     }

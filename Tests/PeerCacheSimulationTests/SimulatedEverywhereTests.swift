@@ -15,8 +15,8 @@ import PeerCacheTestTraits
 
     /// With these mutants, a new instance can get an older value from a peer that does not know it, or that the reloading instance does not
     /// know.
-    @Test(arguments: [SimulatedEverywhere.Mistake.answersStrangers, .confirmsToAll]) func mutantsAreDetected(
-        mistake: SimulatedEverywhere.Mistake
+    @Test(arguments: [SimulatedEverywhere.Mutant.answersStrangers, .confirmsToAll]) func mutantsAreDetected(
+        mistake: SimulatedEverywhere.Mutant
     ) {
         let seeds = (1...60 as ClosedRange<UInt64>).lazy.filter { seed in
             var simulation = SimulatedEverywhere(seed: seed, mistake: mistake)

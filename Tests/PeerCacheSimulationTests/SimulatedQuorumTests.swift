@@ -9,11 +9,11 @@ import PeerCacheTestTraits
     /// register that is allowed to lose its value.
     @Test(arguments: QuorumScenario.Profile.allCases) func historiesAreLinearizable(_ profile: QuorumScenario.Profile) throws {
         let placements = try Self.placements.get()
-        var figures = QuorumFigures()
+        var figures = QuorumStatistics()
         for seed in UInt64(1)...25 {
             var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: profile), placements: placements)
             try simulation.run()
-            figures.add(simulation.figures)
+            figures.add(simulation.statistics)
             if let problem = simulation.problem { Issue.record("seed \(seed), profile \(profile): \(problem)") }
         }
         // Make sure that the simulation actually exercised the cache.
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: .split), placements: Self.placements.get())
         try simulation.run()
         #expect(simulation.problem == nil)
-        #expect(simulation.figures.silent == 0)
+        #expect(simulation.statistics.silent == 0)
     }
 
     @Test func checkerRecognizesLinearizableHistories() {

@@ -15,7 +15,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.figures.counted > 200)
+        #expect(simulation.statistics.counted > 200)
     }
 
     /// With seed 2, a minority must not regain its lease before it has learned that the other peers are alive.
@@ -23,14 +23,14 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(.init(sessions: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.figures.counted > 50 && simulation.figures.sessionReads > 50)
+        #expect(simulation.statistics.counted > 50 && simulation.statistics.sessionReads > 50)
     }
 
     @Test(arguments: Seeds.chosen(1...2)) func sessionsSurviveInFullStores(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(full: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.figures.evictions > 500)
+        #expect(simulation.statistics.evictions > 500)
     }
 
     @Test(arguments: SimulatedReplicas.Mutant.allCases) func violationOfEachRuleIsFound(mutant: SimulatedReplicas.Mutant) throws {
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(.init(pausing: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.figures.pauses > 0)
+        #expect(simulation.statistics.pauses > 0)
     }
 
     /// A write that two of three replicas have acknowledged survives the crash of one of them, even if another was paused during the write.
@@ -61,7 +61,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(.init(acknowledging: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.figures.crashes > 0 && simulation.figures.replays > 0)
+        #expect(simulation.statistics.crashes > 0 && simulation.statistics.replays > 0)
     }
 
     /// Covers tag removals, expiry, failing loaders and `getOrLoad`. No read may return a value that was replaced or removed before it
@@ -72,8 +72,8 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(scenario.tags == 0 || simulation.figures.tagRemovals > 5)
-        #expect(!scenario.expires || simulation.figures.expiredHits > 0)
+        #expect(scenario.tags == 0 || simulation.statistics.tagRemovals > 5)
+        #expect(!scenario.expires || simulation.statistics.expiredHits > 0)
     }
 
     /// A replica misses a write, and the value is removed by its tag before the replica has caught up.
@@ -134,7 +134,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(scenario.seed)")
-        let figures = simulation.figures
+        let figures = simulation.statistics
         #expect(figures.joins + figures.leaves + figures.splits > 0 && figures.pages > 0 && figures.hits > 0)
     }
 }

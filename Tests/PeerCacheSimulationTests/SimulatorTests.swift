@@ -78,7 +78,7 @@ import PeerCacheTestTraits
         let cluster = SimulatedCluster(Scenario(peers: 2), seed: seed)
         cluster.start()
         #expect(!cluster.apply(.crash(7)) && !cluster.apply(.start(1)) && !cluster.apply(.leave(9)))
-        #expect(cluster.counts.faultsIdle == 3 && cluster.counts.faultsDone == 0)
+        #expect(cluster.counts.faultsSkipped == 3 && cluster.counts.faultsApplied == 0)
     }
 
     @Test func aRunThatExercisedNothingFails() {

@@ -60,12 +60,12 @@ private final class SharedClock: Sendable {
             }
             if isWhole == false { return "a torn value" }
         case 80..<89: _ = store.applyTombstone(key.id, bytes, stamp: stamp, keep: Tick(now.value &+ 100), now: now)
-        case 90: store.raiseCacheFloor(cache, to: Stamp(clock: stamp.clock &- 5000, origin: 0))
+        case 90: store.raiseClearWatermark(cache, to: Stamp(clock: stamp.clock &- 5000, origin: 0))
         case 89: try? store.setQuota(cache, Bool.random(using: &random) ? nil : 1)
         case 91: _ = store.sweep(now: now, bytesMax: 100_000)
         case 92: _ = store.expire(now: Tick(now.value &+ UInt32.random(in: 0..<1000, using: &random)), entriesMax: 50)
         case 93:
-            store.forget(key.id.slot)
+            store.release(key.id.slot)
             store.adopt(key.id.slot)
         case 94:
             for bucket in BucketIndex.all(of: key.id.slot) {

@@ -148,7 +148,7 @@ import PeerCacheTestTraits
         #expect(fixture.store.usage(of: fixture.cache).bytes <= (1 << 20) / 20)
         #expect(fixture.held(fixture.key("0")) == nil)
         #expect(fixture.held(fixture.key("999")) != nil)
-        #expect(fixture.apply(fixture.key("0"), Fixture.stamp(0)) == .forgotten, "its floor keeps the removal")
+        #expect(fixture.apply(fixture.key("0"), Fixture.stamp(0)) == .discarded, "its floor keeps the removal")
         #expect(fixture.store.memory.collections > 0)
     }
 

@@ -154,7 +154,7 @@ import PeerCacheTestTraits
         let cache = try subject.store.register("items")
         try subject.store.setQuota(cache, 1 << 20)
         for number in 0..<500 { subject.write(subject.key(number, cache)) }
-        #expect(subject.write(subject.key(3, cache), bytes: 2 << 20) == .forgotten)
+        #expect(subject.write(subject.key(3, cache), bytes: 2 << 20) == .discarded)
         #expect(subject.store.usage(of: cache).entries == 499 && !subject.read(subject.key(3, cache)))
     }
 

@@ -59,7 +59,7 @@ import PeerCacheTestTraits
                 key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .fill, now: StoreFixture.now)
             if step % 50 == 0 { _ = store.drop(key.id, key.bytes) }
             if step % 1000 == 0 {
-                store.forget(key.id.slot)
+                store.release(key.id.slot)
                 store.adopt(key.id.slot)
             }
         }

@@ -15,11 +15,11 @@ import PeerCacheTestTraits
         for key in keys { fixture.apply(key, Fixture.stamp(5)) }
         let dropped = fixture.drop(keys[0])
         #expect(dropped)
-        fixture.store.forget(fixture.slot)
+        fixture.store.release(fixture.slot)
         #expect(!fixture.store.isHeld(fixture.slot))
-        #expect(fixture.apply(keys[1], Fixture.stamp(9)) == .notHolder)
+        #expect(fixture.apply(keys[1], Fixture.stamp(9)) == .notReplica)
         #expect(fixture.store.memory.entries == 0)
-        #expect(fixture.store.floor(of: keys[0].id.bucket) == .zero)
+        #expect(fixture.store.watermark(of: keys[0].id.bucket) == .zero)
         fixture.store.adopt(fixture.slot)
         // A later transfer may bring the same entries back, so no watermark may reject them.
         for key in keys { #expect(fixture.apply(key, Fixture.stamp(5)) == .stored) }
@@ -31,45 +31,45 @@ import PeerCacheTestTraits
         let fixture = try Fixture(), store = fixture.store
         let other = try store.register("others")
         func raiseFloors(to milliseconds: Int) {
-            for bucket in BucketIndex.all(of: fixture.slot) { store.raiseFloor(of: bucket, to: Fixture.stamp(milliseconds)) }
+            for bucket in BucketIndex.all(of: fixture.slot) { store.raiseWatermark(of: bucket, to: Fixture.stamp(milliseconds)) }
         }
         let first = fixture.key("first"), second = fixture.key("second")
         var foreign = fixture.key("foreign")
         foreign.id.cache = other
         raiseFloors(to: 100)
-        #expect(fixture.apply(first, Fixture.stamp(50)) == .forgotten)
-        store.enter(fixture.slot, [fixture.cache])
+        #expect(fixture.apply(first, Fixture.stamp(50)) == .discarded)
+        store.beginTransfer(fixture.slot, [fixture.cache])
         #expect(fixture.apply(first, Fixture.stamp(50)) == .stored)
-        #expect(fixture.apply(foreign, Fixture.stamp(99)) == .forgotten)
+        #expect(fixture.apply(foreign, Fixture.stamp(99)) == .discarded)
         // One source sends its watermark, and another source that missed the removal sends an older entry.
         raiseFloors(to: 70)
-        #expect(fixture.apply(second, Fixture.stamp(60)) == .forgotten)
+        #expect(fixture.apply(second, Fixture.stamp(60)) == .discarded)
         #expect(fixture.apply(second, Fixture.stamp(80)) == .stored)
         let isDropped = fixture.drop(second)
-        #expect(isDropped && fixture.apply(second, Fixture.stamp(79)) == .forgotten)
+        #expect(isDropped && fixture.apply(second, Fixture.stamp(79)) == .discarded)
         // Entries that other caches drop during the transfer have no effect on this cache.
         #expect(fixture.apply(foreign, Fixture.stamp(200)) == .stored)
         let isForeignDropped = fixture.drop(foreign)
         #expect(isForeignDropped && fixture.guardStamp(second) == Fixture.stamp(80))
         // Restarting the transfer does not forget the entries that were dropped during it.
-        store.enter(fixture.slot, [fixture.cache])
-        #expect(fixture.apply(second, Fixture.stamp(79)) == .forgotten)
-        store.settle(fixture.slot) { $0 == fixture.cache }
+        store.beginTransfer(fixture.slot, [fixture.cache])
+        #expect(fixture.apply(second, Fixture.stamp(79)) == .discarded)
+        store.endTransfer(fixture.slot) { $0 == fixture.cache }
         #expect(fixture.held(first) != nil && fixture.held(second) == nil)
-        #expect(fixture.apply(fixture.key("third"), Fixture.stamp(99)) == .forgotten)
+        #expect(fixture.apply(fixture.key("third"), Fixture.stamp(99)) == .discarded)
         #expect(store.checkInvariants() == nil)
     }
 
     @Test func releasingSlotEndsItsTransfer() throws {
         let fixture = try Fixture(), key = fixture.key("a")
-        fixture.store.raiseFloor(of: key.id.bucket, to: Fixture.stamp(100))
-        fixture.store.enter(fixture.slot, [fixture.cache])
-        fixture.store.forget(fixture.slot) { $0 == fixture.cache }
+        fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(100))
+        fixture.store.beginTransfer(fixture.slot, [fixture.cache])
+        fixture.store.release(fixture.slot) { $0 == fixture.cache }
         #expect(fixture.guardStamp(key) == Fixture.stamp(100))
-        fixture.store.enter(fixture.slot, [fixture.cache])
-        fixture.store.forget(fixture.slot)
+        fixture.store.beginTransfer(fixture.slot, [fixture.cache])
+        fixture.store.release(fixture.slot)
         fixture.store.adopt(fixture.slot)
-        fixture.store.raiseFloor(of: key.id.bucket, to: Fixture.stamp(10))
+        fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(10))
         #expect(fixture.guardStamp(key) == Fixture.stamp(10))
     }
 
@@ -84,28 +84,28 @@ import PeerCacheTestTraits
 
     @Test func slotIsBlankUntilItHasEntriesOrWatermarks() throws {
         let fixture = try Fixture(), key = fixture.key("a")
-        #expect(fixture.store.isBlank(fixture.slot))
+        #expect(fixture.store.isEmpty(fixture.slot))
         fixture.apply(key, Fixture.stamp(5))
-        #expect(!fixture.store.isBlank(fixture.slot))
+        #expect(!fixture.store.isEmpty(fixture.slot))
         let isDropped = fixture.drop(key)
-        #expect(isDropped && !fixture.store.isBlank(fixture.slot), "what was dropped counts against what others hold")
-        fixture.store.forget(fixture.slot)
-        #expect(fixture.store.isBlank(fixture.slot))
+        #expect(isDropped && !fixture.store.isEmpty(fixture.slot), "what was dropped counts against what others hold")
+        fixture.store.release(fixture.slot)
+        #expect(fixture.store.isEmpty(fixture.slot))
         fixture.store.adopt(fixture.slot)
-        #expect(fixture.store.isBlank(fixture.slot))
-        fixture.store.raiseFloor(of: BucketIndex(hash: key.id.hash), to: Fixture.stamp(1))
-        #expect(!fixture.store.isBlank(fixture.slot))
+        #expect(fixture.store.isEmpty(fixture.slot))
+        fixture.store.raiseWatermark(of: BucketIndex(hash: key.id.hash), to: Fixture.stamp(1))
+        #expect(!fixture.store.isEmpty(fixture.slot))
     }
 
     @Test func watermarkOnlyRisesAndOnlyAffectsItsBucket() throws {
         let fixture = try Fixture()
         let (first, second) = (BucketIndex(hash: 0), BucketIndex(hash: 1 << 47))
-        fixture.store.raiseFloor(of: first, to: Fixture.stamp(5))
-        fixture.store.raiseFloor(of: first, to: Fixture.stamp(4))
-        #expect(fixture.store.floor(of: first) == Fixture.stamp(5))
-        #expect(fixture.store.floor(of: second) == .zero)
-        fixture.store.raiseFloor(of: BucketIndex(hash: .max), to: Fixture.stamp(5))
-        #expect(fixture.store.floor(of: BucketIndex(hash: .max)) == .zero, "an absent slot has no floors")
+        fixture.store.raiseWatermark(of: first, to: Fixture.stamp(5))
+        fixture.store.raiseWatermark(of: first, to: Fixture.stamp(4))
+        #expect(fixture.store.watermark(of: first) == Fixture.stamp(5))
+        #expect(fixture.store.watermark(of: second) == .zero)
+        fixture.store.raiseWatermark(of: BucketIndex(hash: .max), to: Fixture.stamp(5))
+        #expect(fixture.store.watermark(of: BucketIndex(hash: .max)) == .zero, "an absent slot has no floors")
     }
 
     @Test func iterationSeesStableEntriesOnceDespiteWritesBetweenBuckets() throws {
@@ -140,7 +140,7 @@ import PeerCacheTestTraits
         fixture.apply(dead, Fixture.stamp(-10_000), ttl: .seconds(1), now: Tick(Fixture.now.value &- 150))
         #expect(fixture.held(dead) != nil)
         #expect(fixture.contents(of: fixture.slot).map(\.key) == [alive.bytes])
-        #expect(fixture.store.floor(of: dead.id.bucket) == Fixture.stamp(-10_000))
+        #expect(fixture.store.watermark(of: dead.id.bucket) == Fixture.stamp(-10_000))
     }
 
     @Test func slotThatIsNotHeldHasNoEntries() throws {
@@ -181,13 +181,13 @@ import PeerCacheTestTraits
         for (number, key) in keys.enumerated() { fixture.apply(key, Fixture.stamp(number)) }
         fixture.apply(TestKey("a", hash: 1, cache: other), Fixture.stamp(0))
         let floor = Fixture.stamp(1500)
-        fixture.store.raiseCacheFloor(fixture.cache, to: floor)
-        fixture.store.raiseCacheFloor(fixture.cache, to: Fixture.stamp(3))
-        #expect(fixture.store.cacheFloor(fixture.cache) == floor)
+        fixture.store.raiseClearWatermark(fixture.cache, to: floor)
+        fixture.store.raiseClearWatermark(fixture.cache, to: Fixture.stamp(3))
+        #expect(fixture.store.clearWatermark(fixture.cache) == floor)
         #expect(fixture.read(keys[1500]) == nil)
         #expect(fixture.held(keys[0]) == nil)
         #expect(fixture.read(keys[1501]) != nil)
-        #expect(fixture.apply(keys[0], floor) == .forgotten)
+        #expect(fixture.apply(keys[0], floor) == .discarded)
         #expect(fixture.apply(keys[0], Stamp(clock: floor.clock, origin: 2)) == .stored)
         #expect(fixture.store.memory.entries == 2001, "nothing but the written key was swept yet")
         var sweeps = 0

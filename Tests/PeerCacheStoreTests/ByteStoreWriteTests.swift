@@ -35,8 +35,8 @@ import PeerCacheTestTraits
         fixture.apply(key, Fixture.stamp(5))
         let dropped = fixture.drop(key)
         #expect(dropped)
-        #expect(fixture.apply(key, Fixture.stamp(5)) == .forgotten)
-        #expect(fixture.apply(key, Fixture.stamp(4)) == .forgotten)
+        #expect(fixture.apply(key, Fixture.stamp(5)) == .discarded)
+        #expect(fixture.apply(key, Fixture.stamp(4)) == .discarded)
         #expect(fixture.guardStamp(key) == Fixture.stamp(5))
         #expect(fixture.apply(key, Fixture.stamp(6)) == .stored)
     }
@@ -45,14 +45,14 @@ import PeerCacheTestTraits
         let fixture = try Fixture(limit: 1 << 20)
         let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(1))
-        #expect(fixture.apply(key, Fixture.stamp(2), bytes: 1 << 17 | 1) == .forgotten)
+        #expect(fixture.apply(key, Fixture.stamp(2), bytes: 1 << 17 | 1) == .discarded)
         #expect(fixture.held(key) == nil)
         #expect(fixture.guardStamp(key) == Fixture.stamp(2))
         #expect(fixture.apply(key, Fixture.stamp(3), bytes: 1 << 17) == .stored)
-        #expect(fixture.apply(key, Fixture.stamp(4), ttl: .seconds(-1)) == .forgotten)
+        #expect(fixture.apply(key, Fixture.stamp(4), ttl: .seconds(-1)) == .discarded)
         #expect(fixture.guardStamp(key) == Fixture.stamp(4))
         let long = fixture.key(String(repeating: "k", count: 1025))
-        #expect(fixture.apply(long, Fixture.stamp(9)) == .forgotten)
+        #expect(fixture.apply(long, Fixture.stamp(9)) == .discarded)
         #expect(fixture.guardStamp(long) == Fixture.stamp(9))
         #expect(fixture.apply(fixture.key(String(repeating: "k", count: 1024)), Fixture.stamp(10)) == .stored)
     }
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
     @Test func mintReceivesLatestKnownStampAndLowerStampIsRejected() throws {
         let fixture = try Fixture()
         let key = fixture.key("a")
-        fixture.store.raiseFloor(of: key.id.bucket, to: Fixture.stamp(3))
+        fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(3))
         let value: [UInt8] = [1]
         func set(_ stamp: Stamp) -> (WriteResult, Stamp, guardStamp: Stamp) {
             var seen = Stamp.zero
@@ -72,7 +72,7 @@ import PeerCacheTestTraits
             }
             return (result, final, seen)
         }
-        #expect(set(Fixture.stamp(2)) == (.forgotten, Fixture.stamp(2), Fixture.stamp(3)))
+        #expect(set(Fixture.stamp(2)) == (.discarded, Fixture.stamp(2), Fixture.stamp(3)))
         #expect(set(Fixture.stamp(4)) == (.stored, Fixture.stamp(4), Fixture.stamp(3)))
         #expect(set(Fixture.stamp(3)) == (.superseded, Fixture.stamp(3), Fixture.stamp(4)))
         #expect(fixture.held(key)?.stamp == Fixture.stamp(4))
@@ -92,12 +92,12 @@ import PeerCacheTestTraits
         for count in [1, 10_000, fixture.store.memory.limit] {
             let value = [UInt8](repeating: 7, count: count)
             let (result, stamp) = fixture.store.set(key.id, bytes, value: value, ttl: nil, now: Fixture.now) { _ in nil }
-            #expect(result == .refused)
+            #expect(result == .aborted)
             #expect(stamp == .zero)
             #expect(fixture.held(key)?.stamp == Fixture.stamp(2))
         }
         let (result, _) = fixture.store.remove(key.id, bytes, keep: Tick(Fixture.now.value &+ 9), now: Fixture.now) { _ in nil }
-        #expect(result == .refused)
+        #expect(result == .aborted)
         #expect(fixture.held(key)?.stamp == Fixture.stamp(2))
         #expect(fixture.guardStamp(key) == Fixture.stamp(2))
     }
@@ -105,11 +105,11 @@ import PeerCacheTestTraits
     @Test func writesToUnheldSlotsAndUnknownCachesAreRejected() throws {
         let fixture = try Fixture()
         let elsewhere = fixture.key("a", slot: Slot(hash: .max))
-        #expect(fixture.apply(elsewhere, Fixture.stamp(1)) == .notHolder)
+        #expect(fixture.apply(elsewhere, Fixture.stamp(1)) == .notReplica)
         #expect(fixture.read(elsewhere) == nil)
         #expect(fixture.guardStamp(elsewhere) == .zero)
         let unknown = TestKey("a", hash: 0, cache: CacheIndex(.max))
-        #expect(fixture.apply(unknown, Fixture.stamp(1)) == .notHolder)
+        #expect(fixture.apply(unknown, Fixture.stamp(1)) == .notReplica)
         #expect(fixture.read(unknown) == nil)
         #expect(fixture.guardStamp(unknown) == .zero)
         #expect(fixture.store.usage(of: unknown.id.cache) == CacheUsage())
@@ -125,8 +125,8 @@ import PeerCacheTestTraits
             for now in [Fixture.now, Tick(0), Tick(.max), Tick(Tick.horizon)] {
                 let key = fixture.key("\(number) \(now)")
                 let result = fixture.apply(key, Stamp(clock: clock, origin: 1), ttl: ttl, now: now)
-                #expect(result == .stored || result == .forgotten)
-                #expect(ttl > .zero || result == .forgotten)
+                #expect(result == .stored || result == .discarded)
+                #expect(ttl > .zero || result == .discarded)
                 #expect((result == .stored) == (fixture.read(key, now: now) != nil))
             }
         }
@@ -139,10 +139,10 @@ import PeerCacheTestTraits
         for (ttl, ticks) in [(63, nil), (64, 1), (127, 1), (128, 2), (64_000, 1000)] as [(Int, UInt32?)] {
             let start = Fixture.milliseconds / 64 * 64
             let stamp = Stamp(clock: start << 16 | UInt64(ttl), origin: UInt32(ttl))
-            fixture.store.forget(fixture.slot)
+            fixture.store.release(fixture.slot)
             fixture.store.adopt(fixture.slot)
             let result = fixture.apply(key, stamp, ttl: .milliseconds(ttl))
-            #expect(result == (ticks == nil ? .forgotten : .stored))
+            #expect(result == (ticks == nil ? .discarded : .stored))
             #expect(fixture.held(key)?.expiry == ticks.map { Tick(Fixture.now.value &+ $0) })
             guard let ticks else { continue }
             #expect(fixture.read(key, now: Tick(Fixture.now.value &+ ticks &- 1)) != nil)

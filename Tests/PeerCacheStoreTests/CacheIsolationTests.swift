@@ -50,7 +50,7 @@ import PeerCacheTestTraits
         let shop = try Shop()
         shop.apply(1, in: shop.products, at: 100)
         #expect(shop.drop(1, in: shop.products))
-        #expect(shop.apply(1, in: shop.products, at: 50) == .forgotten)
+        #expect(shop.apply(1, in: shop.products, at: 50) == .discarded)
         #expect(shop.apply(1, in: shop.sessions, at: 50) == .stored)
     }
 
@@ -60,8 +60,8 @@ import PeerCacheTestTraits
         #expect(source.drop(1, in: source.products))
         let request = PullRequest(slots: [slot], bucket: 0), exchange = try target.exchange
         let page = try #require(try source.exchange.page(request, withExpired: true))
-        #expect(page.withUnsafeBytes { exchange.apply($0, asked: request, modes: [slot: .replace(keepingSince: .max)]) }?.slots == 1)
-        #expect(target.apply(1, in: target.products, at: 50) == .forgotten)
+        #expect(page.withUnsafeBytes { exchange.apply($0, request: request, modes: [slot: .replace(keepingSince: .max)]) }?.slots == 1)
+        #expect(target.apply(1, in: target.products, at: 50) == .discarded)
         #expect(target.apply(1, in: target.sessions, at: 50) == .stored)
     }
 

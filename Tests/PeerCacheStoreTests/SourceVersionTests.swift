@@ -72,19 +72,19 @@ import PeerCacheTestTraits
         let fixture = try fixture(), key = fixture.key("a"), other = fixture.key("b")
         apply(Write(version: 7, stamp: 12), key, fixture)
         #expect(fixture.applyTombstone(key, StoreFixture.stamp(11)) == .superseded)
-        #expect(fixture.applyTombstone(key, StoreFixture.stamp(13)) == .forgotten)
+        #expect(fixture.applyTombstone(key, StoreFixture.stamp(13)) == .discarded)
         #expect(fixture.held(key) == nil)
-        #expect(apply(Write(version: 9, stamp: 12), key, fixture) == .forgotten)
-        #expect(fixture.applyTombstone(other, StoreFixture.stamp(14)) == .forgotten)
-        #expect(apply(Write(version: 9, stamp: 13), other, fixture) == .forgotten)
+        #expect(apply(Write(version: 9, stamp: 12), key, fixture) == .discarded)
+        #expect(fixture.applyTombstone(other, StoreFixture.stamp(14)) == .discarded)
+        #expect(apply(Write(version: 9, stamp: 13), other, fixture) == .discarded)
         #expect(apply(Write(version: 1, stamp: 15), other, fixture) == .stored)
     }
 
     @Test func clearedEntryDoesNotBlockLowerVersion() throws {
         let fixture = try fixture(), key = fixture.key("a")
         apply(Write(version: 7, stamp: 12), key, fixture)
-        fixture.store.raiseCacheFloor(fixture.cache, to: StoreFixture.stamp(20))
-        #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .forgotten)
+        fixture.store.raiseClearWatermark(fixture.cache, to: StoreFixture.stamp(20))
+        #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .discarded)
         #expect(apply(Write(version: 3, stamp: 21), key, fixture) == .stored)
         // A higher version that was written before the clear is still rejected.
         #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .superseded)
@@ -107,8 +107,8 @@ import PeerCacheTestTraits
         apply(isHigherHere ? high : low, key, here)
         apply(isHigherHere ? low : high, key, there)
         let pull = PullRequest(slots: [here.slot], bucket: key.id.bucket.index % BucketIndex.perSlot, isBucketOnly: true)
-        let page = try #require(there.store.page(pull, now: StoreFixture.now) { _ in Array("users".utf8) })
-        let context = PageContext(
+        let page = try #require(there.store.transferBatch(pull, now: StoreFixture.now) { _ in Array("users".utf8) })
+        let context = BatchContext(
             cache: { _ in here.cache }, holds: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
             now: StoreFixture.now)
         var shipped: [Stamp] = []
@@ -124,10 +124,10 @@ import PeerCacheTestTraits
         let (low, high) = (StoreFixture.stamp(15), StoreFixture.stamp(12))
         var read = QuorumRead(scheme, voters: 3)
         #expect(read.next() == .ask([0, 1]))
-        read.answered(0, .init(guardStamp: low, isHeld: true, hasValue: true, version: 5))
-        read.answered(1, .init(guardStamp: high, isHeld: true, version: 7))
+        read.answered(0, .init(latestKnownStamp: low, hasEntry: true, hasValue: true, version: 5))
+        read.answered(1, .init(latestKnownStamp: high, hasEntry: true, version: 7))
         #expect(read.next() == .askForValue(1))
-        read.answered(1, .init(guardStamp: high, isHeld: true, hasValue: true, version: 7))
+        read.answered(1, .init(latestKnownStamp: high, hasEntry: true, hasValue: true, version: 7))
         #expect(read.next() == .write(high, to: [0, 2]))
         #expect(read.version == 7)
         read.acked(0, high)

@@ -4,7 +4,7 @@ import PeerCacheCore
 
 /// A simple, slow reference model of a ``ByteStore`` with one shard. It keeps the entries and watermarks in dictionaries.
 struct StoreModel {
-    struct Held {
+    struct Entry {
         var info: EntryInfo
         var fill: UInt8
         var charge: Int
@@ -12,8 +12,8 @@ struct StoreModel {
         var order: Int
     }
 
-    var held: [TestKey: Held] = [:]
-    var floors: [Int: Stamp] = [:]
+    var held: [TestKey: Entry] = [:]
+    var watermarks: [Int: Stamp] = [:]
     var cacheFloors: [CacheIndex: Stamp] = [:]
     var slots: Set<Int> = []
     let floorsPerSlot: Int
@@ -32,26 +32,26 @@ struct StoreModel {
 
     // MARK: Reads
 
-    func isCleared(_ key: TestKey, _ entry: Held) -> Bool { entry.info.stamp <= cacheFloors[key.id.cache] ?? .zero }
+    func isCleared(_ key: TestKey, _ entry: Entry) -> Bool { entry.info.stamp <= cacheFloors[key.id.cache] ?? .zero }
 
-    func visible(_ key: TestKey) -> Held? { held[key].flatMap { isCleared(key, $0) ? nil : $0 } }
+    func visible(_ key: TestKey) -> Entry? { held[key].flatMap { isCleared(key, $0) ? nil : $0 } }
 
     func guardStamp(_ key: TestKey) -> Stamp {
         visible(key)?.info.stamp ?? max(floor(key.id.bucket), cacheFloors[key.id.cache] ?? .zero)
     }
 
-    func floor(_ bucket: BucketIndex) -> Stamp { floors[floorIndex(bucket)] ?? .zero }
+    func floor(_ bucket: BucketIndex) -> Stamp { watermarks[floorIndex(bucket)] ?? .zero }
 
     private func floorIndex(_ bucket: BucketIndex) -> Int { bucket.index * floorsPerSlot / BucketIndex.perSlot }
 
-    mutating func read(_ key: TestKey, now: Tick) -> Held? {
+    mutating func read(_ key: TestKey, now: Tick) -> Entry? {
         guard let entry = visible(key), !entry.info.isTombstone, !isDead(entry, now) else { return nil }
         order += 1
         held[key]?.order = order
         return entry
     }
 
-    func isDead(_ entry: Held, _ now: Tick) -> Bool { entry.info.expiry.map { now.isAtOrAfter($0) } ?? false }
+    func isDead(_ entry: Entry, _ now: Tick) -> Bool { entry.info.expiry.map { now.isAtOrAfter($0) } ?? false }
 
     // MARK: Writes
 
@@ -64,7 +64,7 @@ struct StoreModel {
     mutating func write(
         _ key: TestKey, _ stamp: Stamp, _ content: Content, isMinted: Bool, evictions: Evictions, now: Tick
     ) -> WriteResult {
-        guard slots.contains(key.id.slot.index) else { return .notHolder }
+        guard slots.contains(key.id.slot.index) else { return .notReplica }
         if let entry = held[key], isCleared(key, entry) { drop(key) }
         if !isMinted, let refusal = refusal(key, stamp) { return refusal }
         evict(evictions, sparing: key)
@@ -91,11 +91,11 @@ struct StoreModel {
         if isDead {
             drop(key)
             raiseFloor(key.id.bucket, stamp)
-            return .forgotten
+            return .discarded
         }
         order += 1
         let charge = Self.charge(key: key.bytes.count, value: info.valueBytes)
-        held[key] = Held(info: info, fill: fill, charge: charge, order: order)
+        held[key] = Entry(info: info, fill: fill, charge: charge, order: order)
         return .stored
     }
 
@@ -115,7 +115,7 @@ struct StoreModel {
     private func refusal(_ key: TestKey, _ stamp: Stamp) -> WriteResult? {
         let guardStamp = guardStamp(key)
         if stamp > guardStamp { return nil }
-        guard let entry = visible(key) else { return .forgotten }
+        guard let entry = visible(key) else { return .discarded }
         return entry.info.stamp == stamp ? .stored : .superseded
     }
 
@@ -126,13 +126,13 @@ struct StoreModel {
 
     mutating func raiseFloor(_ bucket: BucketIndex, _ stamp: Stamp) {
         guard slots.contains(bucket.slot) else { return }
-        floors[floorIndex(bucket)] = max(floor(bucket), stamp)
+        watermarks[floorIndex(bucket)] = max(floor(bucket), stamp)
     }
 
     mutating func forget(_ slot: Slot) {
         slots.remove(slot.index)
         held = held.filter { $0.key.id.slot != slot }
-        floors = floors.filter { $0.key / floorsPerSlot != slot.index }
+        watermarks = watermarks.filter { $0.key / floorsPerSlot != slot.index }
     }
 
     // MARK: Eviction
@@ -160,7 +160,7 @@ struct StoreModel {
         held.lazy.filter { $0.value.info.isTombstone == tombstones && $0.key != key }.min { $0.value.order < $1.value.order }?.key
     }
 
-    mutating func dropAll(where condition: (TestKey, Held) -> Bool) {
+    mutating func dropAll(where condition: (TestKey, Entry) -> Bool) {
         for key in held.filter({ condition($0.key, $0.value) }).keys { drop(key) }
     }
 }

@@ -133,15 +133,15 @@ private struct ModelRun {
         case 993 where !isExact: return changeQuota()
         case 993..<997:
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: 7)
-            store.raiseFloor(of: key.id.bucket, to: stamp)
+            store.raiseWatermark(of: key.id.bucket, to: stamp)
             model.raiseFloor(key.id.bucket, stamp)
-            return agree(store.floor(of: key.id.bucket), model.floor(key.id.bucket), "floor")
+            return agree(store.watermark(of: key.id.bucket), model.floor(key.id.bucket), "floor")
         default:
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: UInt32(pick(3)))
-            store.raiseCacheFloor(key.id.cache, to: stamp)
+            store.raiseClearWatermark(key.id.cache, to: stamp)
             model.cacheFloors[key.id.cache] = max(stamp, model.cacheFloors[key.id.cache] ?? .zero)
             // If the model infers the victims from missing keys, sweep first, so that cleared entries are not mistaken for victims.
-            return agree(store.cacheFloor(key.id.cache), model.cacheFloors[key.id.cache] ?? .zero, "cache floor")
+            return agree(store.clearWatermark(key.id.cache), model.cacheFloors[key.id.cache] ?? .zero, "cache floor")
                 && (isExact || sweep(evictionsBefore: store.memory.evictions))
         }
     }
@@ -193,7 +193,7 @@ private struct ModelRun {
         clock = max(clock, final.clock)
         let evictions = evictions(since: before, sparing: key)
         let expected = model.write(key, final, content, isMinted: stamp == nil, evictions: evictions, now: now)
-        if stamp == nil, result != .notHolder, guardSeen == nil { return agree(true, false, "mint was not called") }
+        if stamp == nil, result != .notReplica, guardSeen == nil { return agree(true, false, "mint was not called") }
         return agree(result, expected, "write of \(content) at \(final), \(evictions)")
             && quotasAreKept() && agree(store.held(key.id, bytes), model.visible(key)?.info, "held after write")
     }
@@ -287,7 +287,7 @@ private struct ModelRun {
 
     private mutating func forget(_ slot: Slot) -> Bool {
         if model.slots.contains(slot.index) {
-            store.forget(slot)
+            store.release(slot)
             model.forget(slot)
         } else {
             store.adopt(slot)

@@ -83,7 +83,7 @@ import PeerCacheTestTraits
         }
         #expect(fixture.store.tagLog.discardedClock(in: fixture.cache) > StoreFixture.stamp(10).clock)
         #expect(fixture.read(stored) == nil && fixture.read(late) == nil)
-        #expect(store(loaded, tags: [tag(-1)], at: 3, kind: .fill) == .forgotten)
+        #expect(store(loaded, tags: [tag(-1)], at: 3, kind: .fill) == .discarded)
         #expect(store(loaded, tags: [tag(-1)], at: 30, kind: .fill) == .stored)
         // An old value from a handoff is accepted, because the previous owner has already checked its tags.
         let handedOver = fixture.key("handed over", slot: Slot(index: 1))
@@ -108,10 +108,11 @@ import PeerCacheTestTraits
     @Test func transfersCarryAnyNumberOfTags() throws {
         let counts = [1, 7, 8, 128]
         for count in counts { store(fixture.key("\(count)"), tags: (0..<count).map(tag), at: count, bytes: count) }
-        let page = try #require(fixture.store.page(PullRequest(slots: [fixture.slot], bucket: 0), now: StoreFixture.now) { _ in [0] })
+        let page = try #require(
+            fixture.store.transferBatch(PullRequest(slots: [fixture.slot], bucket: 0), now: StoreFixture.now) { _ in [0] })
         var found: [Int] = []
         _ = try page.withUnsafeBytes { page in
-            try PageReader.page(page) { bucket, _ in
+            try PayloadDecoder.page(page) { bucket, _ in
                 for entry in bucket.entries where entry.kind == .value && entry.tags == ValueTags((0..<entry.value.count).map(tag)) {
                     found.append(entry.value.count)
                 }

@@ -63,18 +63,18 @@ import PeerCacheTestTraits
         apply(both, tags: [1, 2], StoreFixture.stamp(2))
         apply(other, tags: [3], StoreFixture.stamp(3))
         fixture.apply(none, StoreFixture.stamp(4))
-        fixture.store.removeTag(1, through: StoreFixture.stamp(10).clock)
+        fixture.store.removeLegacyTag(1, through: StoreFixture.stamp(10).clock)
         for key in [one, both] { #expect(fixture.read(key) == nil && fixture.held(key) == nil) }
         for key in [other, none] { #expect(fixture.read(key) != nil && fixture.held(key) != nil) }
         // The latest known stamp changes, so that an update notices the removal. Writes older than the value are rejected.
         #expect(fixture.guardStamp(both) > StoreFixture.stamp(2))
-        #expect(apply(both, tags: [], StoreFixture.stamp(1)) == .forgotten)
+        #expect(apply(both, tags: [], StoreFixture.stamp(1)) == .discarded)
         // The result of a load that began before the removal is a miss, but that of a later load is a hit.
         apply(one, tags: [1], StoreFixture.stamp(9))
         #expect(fixture.read(one) == nil)
         apply(one, tags: [1], StoreFixture.stamp(11))
         #expect(fixture.read(one) != nil)
-        fixture.store.forgetCacheFloors()
+        fixture.store.resetClearWatermarks()
         apply(both, tags: [1], StoreFixture.stamp(5))
         #expect(fixture.read(both) != nil)
         #expect(fixture.store.checkInvariants() == nil)
@@ -86,24 +86,28 @@ import PeerCacheTestTraits
         for (number, key) in keys.enumerated() { apply(key, tags: number % 2 == 0 ? [1, 2] : [3], StoreFixture.stamp(number)) }
         let long = fixture.key("long")
         apply(long, [UInt8](repeating: 1, count: 20_000), tags: [1], StoreFixture.stamp(1))
-        let page = try #require(fixture.store.page(request, now: StoreFixture.now) { _ in [0] })
-        let context = PageContext(
+        let page = try #require(fixture.store.transferBatch(request, now: StoreFixture.now) { _ in [0] })
+        let context = BatchContext(
             cache: { _ in target.cache }, holds: { _, _ in true }, hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 },
             accepts: { _ in true }, now: StoreFixture.now)
-        let result = try page.withUnsafeBytes { try target.store.takeIn($0, asked: request, isDoubtful: false, context) }
+        let result = try page.withUnsafeBytes { try target.store.merge($0, request: request, isPossiblyStale: false, context) }
         #expect(result.deferred.map(\.key.bytes) == [long.bytes])
         for key in keys { #expect(target.store.tags(key.id, key.bytes) == fixture.store.tags(key.id, key.bytes)) }
 
-        fixture.store.removeTag(2, through: StoreFixture.stamp(100).clock)
-        let answer = PageWriter.claimAnswer(ClaimAnswer(), floors: [], tags: fixture.store.tagRemovals)
-        _ = try answer.withUnsafeBytes { try PageReader.claimAnswer($0, floor: { _, _ in }, tags: target.store.take) }
+        fixture.store.removeLegacyTag(2, through: StoreFixture.stamp(100).clock)
+        let answer = PayloadEncoder.reportResponse(ReportResponse(), clearWatermarks: [], tags: fixture.store.legacyTagRemovals)
+        _ = try answer.withUnsafeBytes {
+            try PayloadDecoder.reportResponse($0, clearWatermark: { _, _ in }, tags: target.store.applyLegacyTagRemovals)
+        }
         for (number, key) in keys.enumerated() { #expect((target.read(key) == nil) == (number % 2 == 0)) }
-        #expect(target.store.tagRemovals == fixture.store.tagRemovals && target.store.tagRemovals.count == 4)
+        #expect(target.store.legacyTagRemovals == fixture.store.legacyTagRemovals && target.store.legacyTagRemovals.count == 4)
     }
 
     /// The legacy clocks have false positives, but a value that one of them removes must not affect other keys.
     @Test func legacyRemovalsHaveFewFalsePositives() {
-        for tag in 0..<1_000 as Range<UInt32> { fixture.store.removeTag(tag &* 2_654_435_761, through: StoreFixture.stamp(100).clock) }
+        for tag in 0..<1_000 as Range<UInt32> {
+            fixture.store.removeLegacyTag(tag &* 2_654_435_761, through: StoreFixture.stamp(100).clock)
+        }
         var gone = 0
         for number in 0..<5_000 {
             let key = fixture.key("\(number)")

@@ -72,7 +72,7 @@ private struct WheelRun {
     mutating func collect(looks: Int) -> (due: [Int], isPaused: Bool) {
         var (due, left) = ([Int](), looks)
         while true {
-            switch wheel.next(now: Tick(now), looks: &left, entries) {
+            switch wheel.next(now: Tick(now), scansLeft: &left, entries) {
             case .due(let handle): due.append(Int(handle) / 3 - 1)
             case .nothing: return (due, false)
             case .paused: return (due, true)

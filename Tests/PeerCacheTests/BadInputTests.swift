@@ -61,7 +61,7 @@ import PeerCacheTestTraits
                 let log = RecordedLog()
                 var configuration = wrong
                 configuration.logger = log.logger
-                try await runAlone(configuration) { stranger in
+                try await withRunningPeer(configuration) { stranger in
                     try await eventually("the refusal is logged") { log.lines.contains { $0.contains(advice) } }
                     let cache = stranger.cache("c", key: Int.self, value: String.self) { "row \($0)" }
                     try await cache.expect(1, "row 1")
@@ -84,7 +84,7 @@ import PeerCacheTestTraits
             $0.discovery = .dns("no.such.host.invalid", port: 7600)
             $0.logger = log.logger
         }
-        try await runAlone(configuration) { peer in
+        try await withRunningPeer(configuration) { peer in
             try await eventually("the failure is logged") { log.lines.contains { $0.contains("`discovery` found no addresses") } }
             peer.warnIfAlone()
             #expect(log.lines.contains { $0.contains("warning No other peers found") && $0.contains("no.such.host.invalid") })
@@ -98,7 +98,7 @@ import PeerCacheTestTraits
             $0.discovery = .dns("no.such.host.invalid", port: 7600)
             $0.requestTimeout = .seconds(1)
         }
-        try await runAlone(configuration) { peer in
+        try await withRunningPeer(configuration) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
             for id in 0..<200 {
                 let value = try await cache.get(id)
@@ -205,11 +205,11 @@ import PeerCacheTestTraits
         }
         // A value may use at most an eighth of the store, which is 1.5 MB with 16 MB of memory.
         let advice = valueBytesMax < 1_500_000 ? "raise `limits.valueBytesMax`" : "raise `memory`"
-        try await runAlone(configuration) { peer in
+        try await withRunningPeer(configuration) { peer in
             let cache = peer.cache("pages", key: Int.self, value: [UInt8].self) { _ in [UInt8](repeating: 7, count: size) }
             for _ in 0..<3 { #expect(try await cache.get(1)?.count == size) }
             #expect(log.lines.filter { $0.contains("warning") && $0.contains("pages") && $0.contains(advice) }.count == 1)
-            #expect(cache.core.counters.value(.valuesTooLarge) == 3)
+            #expect(cache.untyped.counters.value(.valuesTooLarge) == 3)
             let error = try await expectError(.valueTooLarge) { try await cache.set(1, [UInt8](repeating: 7, count: size)) }
             #expect(error?.message.contains(advice) == true)
         }

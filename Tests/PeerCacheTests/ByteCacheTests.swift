@@ -14,10 +14,10 @@ import PeerCacheTestTraits
 
     /// A closed connection proves nothing. The owner may still be healthy, and a transaction may have written the key.
     @Test func snapshotIsInvalidIfTheConnectionClosesDuringValidation() async throws {
-        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(30)) }) { peer in
+        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(30)) }) { peer in
             _ = peer.cache("c", key: String.self, value: String.self)
             let closes = Lock(false)
-            let answer: ScriptedPeer.Answer = { request, connection in
+            let answer: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .validate, closes.withLock({ $0 }) else { return false }
                 connection.close(.idle)
                 return true
@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 3) { peers in
             let texts = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(600)))
             let plain = peers.map { ByteCache($0, "c") }
-            #expect(plain[0].core === texts.core)
+            #expect(plain[0].cache === texts.untyped)
             for id in 0..<100 {
                 try await texts.set("key \(id)", "text \(id)")
                 for cache in plain {
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
             let plain = ByteCache(peers[0], "c")
             try await plain.set(key(1), ByteBuffer(string: "held"), ttl: nil)
             let typed = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(60))) { "loaded for \($0)" }
-            #expect(plain.core === typed.core)
+            #expect(plain.cache === typed.untyped)
             #expect(peers[0].engine.caches.all.count == 1)
             try await typed.expect("key 1", "held")
             #expect(try #require(try await plain.get(key(2))).value == ByteBuffer(string: "loaded for key 2"))
@@ -80,7 +80,7 @@ import PeerCacheTestTraits
             _ = peers[0].cache("v", key: String.self, value: String.self, codec: versioned)
             for cache in peers.map({ ByteCache($0, "v", options: .init(copies: 1)) }) {
                 // The first peer knows that the cache is versioned. The second learns it from the key's owner.
-                let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.core.hash($0)) }
+                let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.cache.hash($0)) }
                 let key = try #require(owned)
                 try await expectError(.incompatibleCache) { _ = try await cache.get(key) }
                 try await expectError(.incompatibleCache) { try await cache.set(key, ByteBuffer(string: "x"), ttl: nil) }

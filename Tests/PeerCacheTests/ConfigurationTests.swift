@@ -23,7 +23,7 @@ private final class OtherGroup: EventLoopGroup {
         var testDescription: String { "\(property) \(value)" }
     }
 
-    static let impossible: [Case] = [
+    static let invalidSettings: [Case] = [
         Case(property: "cluster", value: "0 bytes") { $0.cluster = "" },
         Case(property: "cluster", value: "129 bytes") { $0.cluster = String(repeating: "x", count: 129) },
         Case(property: "bind.host", value: "empty") { $0.bind.host = "" },
@@ -72,7 +72,7 @@ private final class OtherGroup: EventLoopGroup {
         },
     ]
 
-    @Test(arguments: impossible) func invalidSettingsThrow(_ test: Case) throws {
+    @Test(arguments: invalidSettings) func invalidSettingsThrow(_ test: Case) throws {
         let configuration = testConfiguration { test.change(&$0) }
         let error = #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
         #expect(error?.code == .invalidConfiguration)
@@ -82,7 +82,7 @@ private final class OtherGroup: EventLoopGroup {
         #expect(!message.contains("long enough") && !message.contains("short"))
     }
 
-    static let impossibleOptions: [(String, CacheOptions)] = [
+    static let invalidOptions: [(String, CacheOptions)] = [
         ("copies is 0", CacheOptions(copies: 0)),
         ("copies is 8", CacheOptions(copies: 8)),
         ("memoryMax is 5 bytes", CacheOptions(memoryMax: .bytes(5))),
@@ -95,7 +95,7 @@ private final class OtherGroup: EventLoopGroup {
         ("loadTimeout is", CacheOptions(loadTimeout: .zero)),
     ]
 
-    @Test(arguments: impossibleOptions) func invalidOptionsThrowAtStartupAndOnUse(_ message: String, _ options: CacheOptions)
+    @Test(arguments: invalidOptions) func invalidOptionsThrowAtStartupAndOnUse(_ message: String, _ options: CacheOptions)
         async throws
     {
         let peer = try CachePeer(configuration: testConfiguration())

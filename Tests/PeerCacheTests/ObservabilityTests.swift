@@ -39,7 +39,7 @@ import PeerCacheTestTraits
     }
 
     @Test func peerIsNotReadyIfNoPeerOwnsSlots() async throws {
-        try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
+        try await withRunningPeer(testConfiguration { $0.identity.weight = 0 }) { peer in
             try await eventually("readiness reports the reason") {
                 peer.readiness.reasons == ["no peer holds slots: all have weight 0 or are leaving"]
             }
@@ -113,7 +113,7 @@ import PeerCacheTestTraits
     /// Peers announce their primary-backup caches before sending requests for them, but do not announce strict caches.
     @Test func requestForAnUnannouncedCacheIsLoggedOnce() async throws {
         let log = RecordedLog()
-        try await runAlone(testConfiguration { $0.logger = log.logger }) { peer in
+        try await withRunningPeer(testConfiguration { $0.logger = log.logger }) { peer in
             try await ScriptedPeer.join(peer, weight: 0) { other, connection in
                 let name = Array("new".utf8), key = Array("k".utf8)
                 for id in 1..<10 as Range<UInt64> {
@@ -158,7 +158,7 @@ import PeerCacheTestTraits
         let log = RecordedLog()
         try await withCluster(of: 1, configure: { $0.logger = log.logger }) { peers in
             let seed = try #require(peers[0].address)
-            try await runAlone(testConfiguration(seeds: [seed])) { other in
+            try await withRunningPeer(testConfiguration(seeds: [seed])) { other in
                 try await eventually("the join is logged") { log.lines.contains { $0.contains("peer joined") } }
                 // A peer announces its departure only to the members that it knows.
                 try await eventually("the other peer has joined") { other.snapshot().memberCount == 2 && other.readiness.isReady }

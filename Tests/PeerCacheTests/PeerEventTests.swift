@@ -5,13 +5,13 @@ import Testing
 import PeerCacheTestTraits
 
 /// Collects the events that one subscriber receives.
-private final class Heard: Sendable {
+private final class EventRecorder: Sendable {
     let events = Lock<[PeerEvent]>([])
 }
 
 @Suite(.simulated, .timeLimit(.minutes(1))) struct PeerEventTests {
     @Test func everySubscriberReceivesJoinAndLeaveEvents() async throws {
-        let recorders = [Heard(), Heard()]
+        let recorders = [EventRecorder(), EventRecorder()]
         var id = ""
         try await withThrowingTaskGroup(of: Void.self) { group in
             let peer = try CachePeer(configuration: testConfiguration())

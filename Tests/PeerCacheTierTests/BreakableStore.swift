@@ -4,7 +4,7 @@ import PeerCacheTransport
 
 /// An in-memory tier store that a test can make fail, hang or restart from a snapshot.
 final class BreakableStore: TierStore {
-    enum Mode: Sendable { case works, fails, hangs, hangsForGood }
+    enum Mode: Sendable { case works, fails, hangs, hangsIgnoringCancellation }
     struct Broken: Error {}
 
     private struct State {
@@ -17,7 +17,7 @@ final class BreakableStore: TierStore {
     }
     private let state = Lock(State())
 
-    func become(_ mode: Mode) { state.withLock { $0.mode = mode } }
+    func setMode(_ mode: Mode) { state.withLock { $0.mode = mode } }
 
     /// Evicts a key, as a full server evicts its least recently used keys.
     func drop(_ key: [UInt8]) { state.withLock { _ = $0.items.removeValue(forKey: key) } }
@@ -32,21 +32,21 @@ final class BreakableStore: TierStore {
     var reads: Int { state.withLock { $0.reads } }
     var connects: Int { state.withLock { $0.connects } }
 
-    private func pass() async throws {
+    private func applyMode() async throws {
         while true {
             switch state.withLock({ $0.mode }) {
             case .works: return
             case .fails: throw Broken()
             case .hangs: try await ClusterClock.sleep(for: .milliseconds(5))
             // Sleep in a detached task so that cancellation has no effect.
-            case .hangsForGood: _ = await Task.detached { try? await ClusterClock.sleep(for: .milliseconds(5)) }.value
+            case .hangsIgnoringCancellation: _ = await Task.detached { try? await ClusterClock.sleep(for: .milliseconds(5)) }.value
             }
         }
     }
 
     func connect() async throws -> String {
         state.withLock { $0.connects += 1 }
-        try await pass()
+        try await applyMode()
         return state.withLock { $0.name }
     }
 
@@ -56,12 +56,12 @@ final class BreakableStore: TierStore {
             state.reads += 1
             return keys.map { state.items[$0] }
         }
-        try await pass()
+        try await applyMode()
         return values
     }
 
     func write(_ entries: [TierEntry]) async throws -> [Bool] {
-        try await pass()
+        try await applyMode()
         return state.withLock { state in
             entries.map { entry in
                 if let old = state.items[entry.key], TierEntry.version(of: old) > entry.version { return false }
@@ -73,7 +73,7 @@ final class BreakableStore: TierStore {
 }
 
 /// A data source that counts its loads.
-final class CountedSource: Sendable {
+final class CountingSource: Sendable {
     private let state = Lock<(values: [Int: String], loads: Int)>(([:], 0))
 
     subscript(key: Int) -> String? {

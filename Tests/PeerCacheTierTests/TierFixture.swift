@@ -9,7 +9,7 @@ import Testing
 /// Helpers for suites whose clusters share one tier store and one data source.
 protocol TierFixture {
     var store: BreakableStore { get }
-    var source: CountedSource { get }
+    var source: CountingSource { get }
 }
 
 extension TierFixture {
@@ -29,19 +29,20 @@ extension TierFixture {
         } _: { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader) }
             try await eventually("the tier is connected") { peers.allSatisfy { $0.tier?.isUp == true } }
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
             try await body(peers, caches)
         }
     }
 
     /// Waits until all pending writes, including each cache's watermark, have reached the store.
-    func expectIdle(_ peers: [CachePeer]) async throws {
+    func waitUntilFlushed(_ peers: [CachePeer]) async throws {
         try await eventually("all pending writes have reached the tier") {
             peers.allSatisfy { peer in
                 guard let tier = peer.tier else { return true }
                 let caches = peer.engine.caches.all.filter { $0.backingStore != nil }
                 return tier.state.withLock { state in
-                    !state.isFounding && !state.isFilling && state.ledger.isEmpty && caches.allSatisfy { state.floors[$0.index] != nil }
+                    !state.isCreatingWatermarks && !state.isResending && state.outbox.isEmpty
+                        && caches.allSatisfy { state.watermarks[$0.index] != nil }
                 }
             }
         }

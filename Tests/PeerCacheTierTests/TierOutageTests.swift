@@ -12,25 +12,25 @@ import PeerCacheTestTraits
 /// A tier store that fails or reverts to older data must not make the cluster serve stale values.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
     let store = BreakableStore()
-    let source = CountedSource()
+    let source = CountingSource()
 
-    @Test(arguments: [BreakableStore.Mode.fails, .hangs, .hangsForGood]) func removalsDuringAnOutageAreNotLost(
+    @Test(arguments: [BreakableStore.Mode.fails, .hangs, .hangsIgnoringCancellation]) func removalsDuringAnOutageAreNotLost(
         mode: BreakableStore.Mode
     ) async throws {
         source[1] = "old"
         try await withPeers(2, timeout: .milliseconds(100)) { peers, caches in
             try await caches[0].expect(1, "old")
-            try await expectIdle(peers)
-            store.become(mode)
+            try await waitUntilFlushed(peers)
+            store.setMode(mode)
             source[1] = "new"
             for cache in caches { try await cache.remove(1) }
             #expect(peers.contains { $0.tier?.pendingCount != 0 })
             try await caches[1].expect(1, "new")
             try await caches[0].remove(1)
-            store.become(.works)
+            store.setMode(.works)
             source[1] = "newer"
             try await caches[1].expect(1, "newer")
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
         }
         try await withPeers(1) { _, caches in try await caches[0].expect(1, "newer") }
     }
@@ -40,17 +40,17 @@ import PeerCacheTestTraits
         source[1] = "old"
         try await withPeers(1) { peers, caches in
             try await caches[0].expect(1, "old")
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
         }
         try await withPeers(1) { peers, caches in
-            store.become(.hangs)
+            store.setMode(.hangs)
             let reads = store.reads
             async let early = caches[0].get(1)
             try await eventually("the tier read has started") { store.reads > reads }
             source[1] = "new"
             async let removal: Void = caches[0].remove(1)
             try await eventually("the removal is applied locally") { peers[0].tier?.pendingCount == 1 }
-            store.become(.works)
+            store.setMode(.works)
             try await removal
             let first = try await early
             #expect(first == "old" || first == "new")
@@ -63,23 +63,23 @@ import PeerCacheTestTraits
         source[1] = "old"
         try await withPeers(2, timeout: .milliseconds(200)) { peers, caches in
             try await caches[0].expect(1, "old")
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
             store.save()
             source[1] = "new"
             try await caches[0].remove(1)
             store.restart(as: "second")
-            store.become(.fails)
+            store.setMode(.fails)
             var key = 2
             try await eventually("the peers detect the outage") {
                 key += 1
                 try await caches[0].set(key, "x")
                 return !peers.contains { $0.tier?.isUp == true }
             }
-            store.become(.works)
+            store.setMode(.works)
             try await eventually("the peers reconnect") { peers.allSatisfy { $0.tier?.isUp == true } }
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
             // Drop the tombstones, because peers do not keep them forever.
-            for core in caches.map(\.core) {
+            for core in caches.map(\.untyped) {
                 _ = core.key(1.keyBytes).withView { core.store.drop(core.id($0.hash), $0.bytes.bytes) }
             }
             try await caches[0].expect(1, "new")
@@ -95,13 +95,13 @@ import PeerCacheTestTraits
             TierEntry(key: key, value: TierRecord(Stamp(clock: clock, origin: 1), content).bytes, lifetime: nil)
         }
         let old = TierRecord.Content.value(Array("old".utf8), end: nil, types: 0, state: TierRecord.fingerprint("first"))
-        _ = try await store.write([entry(names.floor, 1, .floor(state: "first"))])
+        _ = try await store.write([entry(names.watermarkKey, 1, .watermark(state: "first"))])
         _ = try await store.write((1...3).map { entry(names.entry($0.keyBytes), ahead, old) })
         try await withPeers(1) { peers, caches in
             try await caches[0].expect(1, "old")
             try await caches[0].set(2, "new")
             try await caches[0].remove(3)
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
         }
         try await withPeers(1) { _, caches in
             try await caches[0].expect(1, "old")
@@ -124,8 +124,8 @@ import PeerCacheTestTraits
                 (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
             }
             for key in 0..<60 { try await cache.expect(key, "old") }
-            try await expectIdle(peers + [third])
-            store.become(.fails)
+            try await waitUntilFlushed(peers + [third])
+            store.setMode(.fails)
             for key in 0..<60 {
                 source[key] = "new"
                 try await cache.remove(key)
@@ -134,8 +134,8 @@ import PeerCacheTestTraits
             run.cancel()
             _ = await run.result
             try await eventually("the third peer has left") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
-            store.become(.works)
-            try await expectIdle(peers)
+            store.setMode(.works)
+            try await waitUntilFlushed(peers)
         }
         try await withPeers(1) { _, caches in for key in 0..<60 { try await caches[0].expect(key, "new") } }
     }
@@ -143,13 +143,13 @@ import PeerCacheTestTraits
     @Test func manyChangesDuringAnOutageClearTheTier() async throws {
         try await withPeers(1, timeout: .milliseconds(100), hasLoader: false) { peers, caches in
             try await caches[0].set(-1, "old")
-            store.become(.fails)
+            store.setMode(.fails)
             try await caches[0].remove(-1)
             // Pending changes are limited to 1 MiB, and each takes 200 bytes.
             for key in 0..<6000 { try await caches[0].set(key, "x") }
             #expect(try #require(peers[0].tier).pendingCount < 6000)
-            store.become(.works)
-            try await expectIdle(peers)
+            store.setMode(.works)
+            try await waitUntilFlushed(peers)
         }
         try await withPeers(1, hasLoader: false) { _, caches in try await caches[0].expect(-1, nil) }
     }

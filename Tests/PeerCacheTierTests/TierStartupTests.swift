@@ -12,7 +12,7 @@ import PeerCacheTestTraits
 /// A peer that is still opening its first connection to the tier must not mistake that for an outage.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TierStartupTests: TierFixture {
     let store = BreakableStore()
-    let source = CountedSource()
+    let source = CountingSource()
 
     /// The two ways to start a peer.
     enum PeerKind: CaseIterable, Sendable { case networked, alone }
@@ -43,9 +43,9 @@ import PeerCacheTestTraits
             ($0.cluster, $0.tier) = ("startup", .store(store, timeout: .seconds(5)))
         } _: { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
             try await body(cache)
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
         }
     }
 
@@ -74,10 +74,10 @@ import PeerCacheTestTraits
         try await withConnectedPeer { try await $0.expect(1, nil) }
     }
 
-    @Test(arguments: PeerKind.allCases, [BreakableStore.Mode.fails, .hangs, .hangsForGood])
+    @Test(arguments: PeerKind.allCases, [BreakableStore.Mode.fails, .hangs, .hangsIgnoringCancellation])
     func peerStartsWithoutAnUnavailableTier(kind: PeerKind, mode: BreakableStore.Mode) async throws {
-        store.become(mode)
-        defer { store.become(.works) }
+        store.setMode(mode)
+        defer { store.setMode(.works) }
         try await withNewPeer(kind, timeout: .milliseconds(200)) { cache in
             try await cache.expect(1, nil)
             try await cache.set(1, "in memory")
@@ -100,13 +100,13 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: PeerKind.allCases) func shortRequestTimeoutEndsTheWaitButNotTheAttempt(kind: PeerKind) async throws {
-        store.become(.hangs)
+        store.setMode(.hangs)
         try await withNewPeer(kind, requestTimeout: .seconds(1)) { cache in
             try await eventually("the peer has stopped waiting") {
-                (cache.core.backingStore as? CacheTier)?.tier.state.withLock(\.link.isUnavailable) == true
+                (cache.untyped.backingStore as? CacheTier)?.tier.state.withLock(\.link.isUnavailable) == true
             }
-            store.become(.works)
-            try await eventually("the tier is connected") { (cache.core.backingStore as? CacheTier)?.tier.isUp == true }
+            store.setMode(.works)
+            try await eventually("the tier is connected") { (cache.untyped.backingStore as? CacheTier)?.tier.isUp == true }
             #expect(store.connects == 1)
         }
     }

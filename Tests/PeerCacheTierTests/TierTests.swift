@@ -13,7 +13,7 @@ import PeerCacheTestTraits
 /// Tests clusters that are backed by a tier store.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TierTests: TierFixture {
     let store = BreakableStore()
-    let source = CountedSource()
+    let source = CountingSource()
 
     @Test func exampleStorePassesCheckTierStore() async throws { try await checkTierStore(MemoryTierStore()) }
 
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
             for key in 300..<400 { try await caches[key % 3].set(key, "set \(key)") }
             for key in 0..<50 { try await caches[key % 3].remove(key) }
             for key in 0..<50 { source[key] = "new \(key)" }
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
         }
         let before = source.loads
         try await withPeers(2) { _, caches in
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
             #expect(source.loads == before)
             for key in 0..<50 { try await caches[key % 2].expect(key, "new \(key)") }
             #expect(source.loads == before + 50)
-            #expect(caches.reduce(0) { $0 + $1.core.counters.value(.tierHits) } == 350)
+            #expect(caches.reduce(0) { $0 + $1.untyped.counters.value(.tierHits) } == 350)
         }
     }
 
@@ -68,11 +68,11 @@ import PeerCacheTestTraits
         for key in 0..<50 { source[key] = "old" }
         try await withPeers(2) { peers, caches in
             for key in 0..<50 { try await caches[0].expect(key, "old") }
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
             try await caches[1].removeAll()
             source[7] = "new"
             try await caches[0].expect(7, "new")
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
         }
         for key in 0..<50 where key != 7 { source[key] = "new" }
         let before = source.loads
@@ -85,12 +85,12 @@ import PeerCacheTestTraits
     /// If misses are rare, the cache's watermark is the first key that a full server evicts. Without it, no entry would be valid after a
     /// restart.
     @Test func evictedWatermarkIsRewritten() async throws {
-        let floor = TierNames(cluster: "test", cache: "c").floor
+        let floor = TierNames(cluster: "test", cache: "c").watermarkKey
         try await withPeers(2, hasLoader: false) { peers, caches in
             for key in 0..<50 { try await caches[0].set(key, "removed") }
             try await caches[0].removeAll()
             for key in 50..<100 { try await caches[0].set(key, "kept") }
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
             store.drop(floor)
             try await eventually("the watermark is rewritten") { store[floor] != nil }
         }
@@ -114,7 +114,7 @@ import PeerCacheTestTraits
             return stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
         }
         store.restart(as: run + " master_replid:305d856733337d7c52ec88de58acb6d7c6ba640c")
-        store.put(names.floor, bytes(floor))
+        store.put(names.watermarkKey, bytes(floor))
         for (key, value) in entries { store.put(names.entry(Array(key.utf8)), bytes(value)) }
         try await withPeers(1, hasLoader: false) { peers, _ in
             let cache = ByteCache(peers[0], "c")
@@ -123,10 +123,10 @@ import PeerCacheTestTraits
                 #expect(entry.map { String(buffer: $0.value) } == value)
             }
             try await cache.set(Array("three".utf8), ByteBuffer(string: "third"), ttl: nil)
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
             let third = try #require(store[names.entry(Array("three".utf8))])
             #expect(third[26..<34].elementsEqual([0x5a, 0xaa, 0x47, 0x41, 0x9e, 0xd3, 0xb1, 0x8a]))
-            #expect(store[names.floor] == bytes(floor))
+            #expect(store[names.watermarkKey] == bytes(floor))
         }
     }
 
@@ -154,7 +154,7 @@ import PeerCacheTestTraits
             try await caches[0].expect(1, "loaded")
             try await caches[0].set(2, "short", ttl: .milliseconds(300))
             try await caches[0].set(3, "long", ttl: .seconds(7200))
-            try await expectIdle(peers)
+            try await waitUntilFlushed(peers)
         }
         try await ClusterClock.sleep(for: .milliseconds(400))
         try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
@@ -172,7 +172,7 @@ import PeerCacheTestTraits
         try await withPeers(1, options: .init(nearFor: .zero, tier: false)) { peers, caches in
             let reads = store.reads
             try await caches[0].expect(1, "loaded")
-            #expect(caches[0].core.backingStore == nil && store.reads == reads)
+            #expect(caches[0].untyped.backingStore == nil && store.reads == reads)
             let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, tier: true)
             let strict = peers[0].cache("s", key: Int.self, value: String.self, options: options)
             let error = try await expectError(.invalidConfiguration) { _ = try await strict.get(1) }

@@ -19,7 +19,7 @@ struct Bench: AsyncParsableCommand {
         ])
 
     static func main() async {
-        PeerProgram.preferChosenServers()
+        BaselineProgram.preferChosenServers()
         await main(nil)
     }
 }

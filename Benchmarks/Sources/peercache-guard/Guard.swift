@@ -79,11 +79,12 @@ struct Guard: AsyncParsableCommand {
         guard let localKey = own.first, let other = others.first else { throw ValidationError("one peer owns all keys") }
 
         var paths: [Path] = []
-        paths.append(Path(name: "near hit", allowed: 0, counted: try await least { for _ in 0..<operations { _ = near.peek(localKey) } }))
+        paths.append(
+            Path(name: "near hit", allowed: 0, counted: try await minAllocations { for _ in 0..<operations { _ = near.peek(localKey) } }))
         paths.append(
             Path(
                 name: "local store hit", allowed: 4.5,
-                counted: try await least { for _ in 0..<operations { _ = try await far.get(localKey) } })
+                counted: try await minAllocations { for _ in 0..<operations { _ = try await far.get(localKey) } })
         )
         var (served, total) = (Double.infinity, Double.infinity)
         for _ in 0..<rounds {
@@ -103,7 +104,7 @@ struct Guard: AsyncParsableCommand {
     }
 
     /// Returns the fewest allocations per operation over several rounds, because other threads in the process allocate occasionally.
-    private static func least(_ body: () async throws -> Void) async throws -> Double {
+    private static func minAllocations(_ body: () async throws -> Void) async throws -> Double {
         var least = Double.infinity
         for _ in 0..<rounds {
             let before = peercache_process_allocations()

@@ -68,7 +68,7 @@ struct Simulate: ParsableCommand {
         let threads = trace ? 1 : threads ?? ProcessInfo.processInfo.activeProcessorCount
         DispatchQueue.concurrentPerform(iterations: threads) { _ in
             while end.map({ clock.now < $0 }) ?? true, let seed = sums.withLock({ take(&$0) }) {
-                one(seed, shared, sums)
+                runSeed(seed, shared, sums)
             }
         }
         let result = sums.withLock { $0 }
@@ -82,7 +82,7 @@ struct Simulate: ParsableCommand {
         return sums.next - 1
     }
 
-    private func one(_ seed: UInt64, _ shared: HistoryRun.Shared, _ sums: borrowing Mutex<Sums>) {
+    private func runSeed(_ seed: UInt64, _ shared: HistoryRun.Shared, _ sums: borrowing Mutex<Sums>) {
         let profile = profile ?? HistoryRun.profile(of: seed)
         let problem: String?
         var run: HistoryRun?

@@ -6,7 +6,7 @@ protocol Check: Sendable {
     var letter: String { get }
     var name: String { get }
     /// Runs the scenario while the background traffic continues. Throwing an error fails the check.
-    func run(_ stage: Stage) async throws -> CheckOutcome
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome
 }
 
 /// The result that a check returns, with a description and measurements.
@@ -17,12 +17,12 @@ struct CheckOutcome: Sendable {
 }
 
 /// The error that a check throws if it cannot set up or complete its scenario.
-struct CheckImpossible: Error, CustomStringConvertible {
+struct CheckSetupError: Error, CustomStringConvertible {
     var description: String
 }
 
 /// The environment in which checks run. It provides the shops and a supply of products that the background traffic never reads.
-final class Stage: Sendable {
+final class CheckEnvironment: Sendable {
     let shops: Shops
     private let freeProducts: Mutex<ClosedRange<Int>>
 
@@ -34,7 +34,7 @@ final class Stage: Sendable {
     /// Reserves `count` product IDs that have never been requested.
     func takeProducts(_ count: Int) throws -> ClosedRange<Int> {
         try freeProducts.withLock { free in
-            guard free.count > count else { throw CheckImpossible(description: "only \(free.count) products are left for checks") }
+            guard free.count > count else { throw CheckSetupError(description: "only \(free.count) products are left for checks") }
             let taken = free.lowerBound...(free.lowerBound + count - 1)
             free = (taken.upperBound + 1)...free.upperBound
             return taken
@@ -94,7 +94,7 @@ final class Stage: Sendable {
             }
             return try await group.reduce(into: []) { $0 += $1 }
         }
-        guard !owned.isEmpty else { throw CheckImpossible(description: "\(shop.name) (\(shop.peer)) owns none of \(ids.count) products") }
+        guard !owned.isEmpty else { throw CheckSetupError(description: "\(shop.name) (\(shop.peer)) owns none of \(ids.count) products") }
         return owned
     }
 }

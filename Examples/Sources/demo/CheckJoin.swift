@@ -6,7 +6,7 @@ struct CheckJoin: Check {
     let name = "a fourth instance joins under load"
     private static let hitShareMin = 0.5
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let before = stage.shops.all
         let failures = FailureWatch(before)
         let queriesBefore = try await before.asyncMap { try await ShopClient($0).statistics().databaseQueries }.reduce(0, +)
@@ -15,7 +15,7 @@ struct CheckJoin: Check {
         let joined = try await stage.shops.start(1)[0]
         _ = try await joined.httpPort()
         let listening = ContinuousClock.now - start
-        _ = try await stage.shops.untilOneCluster()
+        _ = try await stage.shops.waitForCluster()
         let member = ContinuousClock.now - start
 
         let first = try await ShopClient(joined).statistics().cache

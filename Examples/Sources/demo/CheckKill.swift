@@ -9,13 +9,13 @@ struct CheckKill: Check {
     private static let savedProducts = 300
     private static let readAgainShareMax = 0.05
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard shops.count == 3 else { throw CheckImpossible(description: "\(shops.count) instances are running, not 3") }
+        guard shops.count == 3 else { throw CheckSetupError(description: "\(shops.count) instances are running, not 3") }
         let victim = shops[1]
         let survivors = shops.filter { $0 !== victim }
-        let ids = try stage.takeProducts(Self.products), savers = Savers(Array(try stage.takeProducts(Self.savedProducts)))
-        try await Held.fill(ids, stage: stage, shops: shops)
+        let ids = try stage.takeProducts(Self.products), savers = WriteLoad(Array(try stage.takeProducts(Self.savedProducts)))
+        try await CachedProducts.fill(ids, stage: stage, shops: shops)
         let owned = try await stage.owned(by: victim, of: ids, asking: survivors[0])
         let before = try await stage.queries(ids, by: survivors)
         let failures = FailureWatch(survivors)
@@ -26,7 +26,7 @@ struct CheckKill: Check {
         stage.shops.remove(victim)
         victim.kill()
         // Read the killed instance's products immediately, because this is when they are hardest to serve.
-        async let membership = stage.shops.untilOneCluster(ready: false)
+        async let membership = stage.shops.waitForCluster(ready: false)
         let problems = await stage.read(owned, from: survivors)
         let detectionTime = try await membership
         try await Task.sleep(for: .seconds(2))
@@ -35,7 +35,7 @@ struct CheckKill: Check {
         let status = try await victim.termination()
         let after = try await stage.queries(ids, by: survivors)
 
-        let reloaded = Held.readAgain(owned, before: before, after: after)
+        let reloaded = CachedProducts.readAgain(owned, before: before, after: after)
         let share = Double(reloaded) / Double(owned.count)
         let requests = survivors.reduce(0) { $0 + $1.recorder.totals.requests } - requestsBefore + owned.count
         let failed = failures.count + problems.count, saveErrors = savers.problems
@@ -55,7 +55,7 @@ struct CheckKill: Check {
 }
 
 /// Generates write load by saving products in a loop from several concurrent callers.
-private final class Savers: Sendable {
+private final class WriteLoad: Sendable {
     private let ids: [Int]
     private let state = Mutex((saved: 0, problems: [String](), isOver: false))
     private static let callers = 16
@@ -93,11 +93,11 @@ private final class Savers: Sendable {
 }
 
 /// Helpers for checks that fill the cache and later count the products that had to be loaded from the database again.
-enum Held {
+enum CachedProducts {
     /// Loads every product into the cache and waits for it to be replicated.
-    static func fill(_ ids: ClosedRange<Int>, stage: Stage, shops: [ShopProcess]) async throws {
+    static func fill(_ ids: ClosedRange<Int>, stage: CheckEnvironment, shops: [ShopProcess]) async throws {
         let problems = await stage.read(Array(ids), from: shops)
-        if let first = problems.first { throw CheckImpossible(description: "\(problems.count) products could not be preloaded: \(first)") }
+        if let first = problems.first { throw CheckSetupError(description: "\(problems.count) products could not be preloaded: \(first)") }
         try await Task.sleep(for: .milliseconds(500))  // Replication finishes after the response has been sent.
     }
 

@@ -7,14 +7,14 @@ struct CheckOutage: Check {
     private static let products = 300
     private static let outage = Duration.seconds(10)
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard let first = shops.first else { throw CheckImpossible(description: "no instance is running") }
+        guard let first = shops.first else { throw CheckSetupError(description: "no instance is running") }
         let ids = try stage.takeProducts(Self.products)
-        try await Held.fill(ids, stage: stage, shops: shops)
+        try await CachedProducts.fill(ids, stage: stage, shops: shops)
 
         let database = try stage.shops.breakDatabase()
-        defer { database.mend() }
+        defer { database.end() }
         let start = ContinuousClock.now
         let client = ShopClient(first)
         for id in ids { try await client.expire(id) }
@@ -26,7 +26,7 @@ struct CheckOutage: Check {
         // Reading an uncached product must fail, which proves that the database really is down.
         let uncachedID = try stage.takeProducts(1).lowerBound
         let isDown = (try? await client.product(uncachedID)) == nil
-        database.mend()
+        database.end()
         let after = await stage.read([uncachedID], from: shops)
 
         return CheckOutcome(
@@ -41,16 +41,16 @@ struct CheckOutage: Check {
 }
 
 /// Simulates a database outage. The shops' queries fail for as long as a marker file exists next to the database.
-struct BrokenDatabase {
-    private let sign: String
+struct DatabaseOutage {
+    private let markerPath: String
 
     /// Starts the outage for the database at `path`.
     init(_ path: String) throws {
-        sign = path + ".down"
-        guard FileManager.default.createFile(atPath: sign, contents: nil) else {
-            throw CheckImpossible(description: "could not create \(sign)")
+        markerPath = path + ".down"
+        guard FileManager.default.createFile(atPath: markerPath, contents: nil) else {
+            throw CheckSetupError(description: "could not create \(markerPath)")
         }
     }
 
-    func mend() { try? FileManager.default.removeItem(atPath: sign) }
+    func end() { try? FileManager.default.removeItem(atPath: markerPath) }
 }

@@ -12,11 +12,11 @@ struct CheckPause: Check {
     private static let counters = 8
     private static let pause = Duration.seconds(10)
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         // The instances that keep running must be a majority.
         let missing = 3 - stage.shops.all.count
         if missing > 0 { _ = try await stage.shops.start(missing) }
-        _ = try await stage.shops.untilOneCluster()
+        _ = try await stage.shops.waitForCluster()
         let shops = stage.shops.all, owner = shops[0]
         let ids = try await Self.counters(ownedBy: owner, among: Self.candidates)
         let load = IncrementLoad(ids)
@@ -34,7 +34,7 @@ struct CheckPause: Check {
             try await Task.sleep(until: start + Self.pause)
         }
         let paused = ContinuousClock.now - start, duringPause = load.total.results.count - beforePause
-        _ = try await stage.shops.untilOneCluster()
+        _ = try await stage.shops.waitForCluster()
         try await load.waitForIncrements(through: shops, "after the pause")
         load.stop()
         await running
@@ -67,7 +67,7 @@ struct CheckPause: Check {
         for id in ids where owned.count < counters {
             if try await client.viewsExplanation(id).owner == shop.peer { owned.append(id) }
         }
-        guard !owned.isEmpty else { throw CheckImpossible(description: "\(shop.name) owns none of \(ids.count) counters") }
+        guard !owned.isEmpty else { throw CheckSetupError(description: "\(shop.name) owns none of \(ids.count) counters") }
         return owned
     }
 }
@@ -126,7 +126,7 @@ private final class IncrementLoad: Sendable {
         let start = ContinuousClock.now, callers = shops.flatMap { shop in ids.map { Caller(shop: shop.name, id: $0) } }
         while let caller = state.withLock({ state in callers.first { state.lastSuccess[$0] ?? start <= start } }) {
             guard ContinuousClock.now - start < Self.waitLimit else {
-                throw CheckImpossible(description: "\(caller.shop) acknowledged no increment of counter \(caller.id) \(phase)")
+                throw CheckSetupError(description: "\(caller.shop) acknowledged no increment of counter \(caller.id) \(phase)")
             }
             try await Task.sleep(for: Self.interval)
         }
@@ -158,7 +158,7 @@ private final class IncrementLoad: Sendable {
             }
         } catch {
             state.withLock { state in
-                switch (error as? UnexpectedAnswer)?.status {
+                switch (error as? UnexpectedResponse)?.status {
                 case 503: state.tallies[id, default: Tally()].rejected += 1
                 case 504: state.tallies[id, default: Tally()].indeterminate += 1
                 default: state.tallies[id, default: Tally()].errors.append("\(error)")

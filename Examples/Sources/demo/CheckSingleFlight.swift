@@ -8,7 +8,7 @@ struct CheckSingleFlight: Check {
     private static let rounds = 5
     private static let callers = 200
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
         let ids = try stage.takeProducts(Self.rounds)
         // Connect in advance so that the requests arrive at the same time.

@@ -7,13 +7,13 @@ struct CheckStop: Check {
     private static let products = 450
     private static let timeout = Duration.seconds(25)
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard shops.count > 1 else { throw CheckImpossible(description: "only \(shops.count) instance is running") }
+        guard shops.count > 1 else { throw CheckSetupError(description: "only \(shops.count) instance is running") }
         let leaving = shops[0]
         let others = Array(shops.dropFirst())
         let ids = try stage.takeProducts(Self.products)
-        try await Held.fill(ids, stage: stage, shops: shops)
+        try await CachedProducts.fill(ids, stage: stage, shops: shops)
         let owned = try await stage.owned(by: leaving, of: ids, asking: others[0])
         let before = try await stage.queries(ids, by: others)
         let failures = FailureWatch(others)
@@ -22,7 +22,7 @@ struct CheckStop: Check {
         let start = ContinuousClock.now
         stage.shops.remove(leaving)
         leaving.terminate()
-        async let membership = stage.shops.untilOneCluster(ready: false)
+        async let membership = stage.shops.waitForCluster(ready: false)
         let status = try await Self.termination(of: leaving)
         let stopped = ContinuousClock.now - start
         let detectionTime = try await membership
@@ -30,7 +30,7 @@ struct CheckStop: Check {
         try await Task.sleep(for: .seconds(1))
         let after = try await stage.queries(ids, by: others)
 
-        let reloaded = Held.readAgain(owned, before: before, after: after)
+        let reloaded = CachedProducts.readAgain(owned, before: before, after: after)
         let failed = failures.count + problems.count
         return CheckOutcome(
             passed: failed == 0 && status == .exited(0),

@@ -10,17 +10,17 @@ struct CheckTwoWriters: Check {
     private static let products = 200
     private static let pairsAtOnce = 8
     /// The time after which all near-cache entries from before the last save have expired. `CacheOptions.nearFor` is 1 s.
-    private static let nearCopiesEnd = Duration.milliseconds(1_100)
+    private static let nearCacheExpiryDelay = Duration.milliseconds(1_100)
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard shops.count > 1 else { throw CheckImpossible(description: "only \(shops.count) instance is running") }
+        guard shops.count > 1 else { throw CheckSetupError(description: "only \(shops.count) instance is running") }
         let ids = Array(try stage.takeProducts(Self.products))
         let problems = await stage.read(ids, from: shops)
-        if let first = problems.first { throw CheckImpossible(description: "\(problems.count) products could not be read: \(first)") }
+        if let first = problems.first { throw CheckSetupError(description: "\(problems.count) products could not be read: \(first)") }
 
         try await Self.save(ids, through: shops)
-        try await Task.sleep(for: Self.nearCopiesEnd)
+        try await Task.sleep(for: Self.nearCacheExpiryDelay)
         var wrong = 0
         var firstWins = 0
         let clients = shops.map { ShopClient($0) }

@@ -12,34 +12,34 @@ struct CheckUpdate: Check {
     /// The number of reads through each instance before an update, which populate the near caches.
     private static let readsBefore = 5
     /// The longest acceptable staleness. It is a quarter of `CacheOptions.nearFor`, so an instance that misses the invalidation exceeds it.
-    private static let oldForMax = Duration.milliseconds(250)
-    private static let patience = Duration.seconds(5)
+    private static let stalenessMax = Duration.milliseconds(250)
+    private static let timeout = Duration.seconds(5)
 
     /// How quickly one of the other instances reflected an update.
-    private struct Seen: Sendable {
+    private struct Propagation: Sendable {
         /// The time from the update's response to the last request that returned the old product, or nil if no request did.
-        var oldFor: Duration?
+        var staleFor: Duration?
         /// The time from the update's response to the first response with the new product, or nil if none arrived before the timeout.
         var delay: Duration?
     }
 
-    func run(_ stage: Stage) async throws -> CheckOutcome {
+    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
         let ids = Array(try stage.takeProducts(Self.updates))
-        var seen: [Seen] = []
+        var seen: [Propagation] = []
         for (index, id) in ids.enumerated() {
             seen += try await Self.update(id, through: shops[index % shops.count], shops: shops)
         }
-        let stale = seen.compactMap(\.oldFor), late = stale.filter { $0 > Self.oldForMax }.count
+        let stale = seen.compactMap(\.staleFor), late = stale.filter { $0 > Self.stalenessMax }.count
         let never = seen.filter { $0.delay == nil }.count
         let delays = seen.compactMap { $0.delay?.milliseconds }.sorted()
         let median = delays.isEmpty ? 0 : delays[delays.count / 2]
         return CheckOutcome(
             passed: late == 0 && never == 0,
             detail: "\(Self.updates) updates, \(seen.count) first reads on other instances: \(stale.count) stale, "
-                + "\(late) still stale after \(decimal(Self.oldForMax.milliseconds, 0)) ms, "
+                + "\(late) still stale after \(decimal(Self.stalenessMax.milliseconds, 0)) ms, "
                 + "new value visible after \(decimal(median, 1)) ms (median), \(decimal(delays.last ?? 0, 1)) ms (max)"
-                + (never > 0 ? "; \(never) still stale after \(Self.patience)" : ""),
+                + (never > 0 ? "; \(never) still stale after \(Self.timeout)" : ""),
             figures: [
                 "updates": Double(Self.updates), "nextAnswers": Double(seen.count), "oldAnswers": Double(stale.count),
                 "lateAnswers": Double(late), "neverNew": Double(never),
@@ -47,7 +47,7 @@ struct CheckUpdate: Check {
             ])
     }
 
-    @concurrent private static func update(_ id: Int, through writer: ShopProcess, shops: [ShopProcess]) async throws -> [Seen] {
+    @concurrent private static func update(_ id: Int, through writer: ShopProcess, shops: [ShopProcess]) async throws -> [Propagation] {
         for shop in shops {
             let client = ShopClient(shop)
             for _ in 0..<readsBefore { _ = try await client.product(id) }
@@ -65,7 +65,7 @@ struct CheckUpdate: Check {
         let updatedAt = ContinuousClock.now
 
         let expected = "\"stock\":\(product.stock)"
-        return try await withThrowingTaskGroup(of: Seen.self) { group in
+        return try await withThrowingTaskGroup(of: Propagation.self) { group in
             for connection in connections {
                 group.addTask { try await poll(connection, id: id, for: expected, since: updatedAt) }
             }
@@ -75,21 +75,21 @@ struct CheckUpdate: Check {
 
     private static func poll(
         _ connection: HTTPConnection, id: Int, for expected: String, since start: ContinuousClock.Instant
-    ) async throws -> Seen {
+    ) async throws -> Propagation {
         var oldFor: Duration?
-        while ContinuousClock.now - start < patience {
+        while ContinuousClock.now - start < timeout {
             let sentAt = ContinuousClock.now - start
             let answer = try await connection.send(.GET, "/products/\(id)")
             guard answer.status == 200 else {
-                throw UnexpectedAnswer(request: "GET /products/\(id)", status: answer.status, text: String(buffer: answer.body))
+                throw UnexpectedResponse(request: "GET /products/\(id)", status: answer.status, text: String(buffer: answer.body))
             }
             if String(buffer: answer.body).contains(expected) {
-                return Seen(oldFor: oldFor, delay: ContinuousClock.now - start)
+                return Propagation(staleFor: oldFor, delay: ContinuousClock.now - start)
             }
             oldFor = sentAt
             try await Task.sleep(for: .milliseconds(1))
         }
-        return Seen(oldFor: oldFor, delay: nil)
+        return Propagation(staleFor: oldFor, delay: nil)
     }
 }
 

@@ -51,7 +51,7 @@ struct Demo: AsyncParsableCommand {
 
         // The first task to finish cancels the others. The group returns once all shop processes have exited.
         let end = await withTaskGroup(of: End?.self) { group in
-            let performance = Performance(demo: self, folder: folder, screen: screen, report: report)
+            let performance = DemoRun(demo: self, folder: folder, screen: screen, report: report)
             group.addTask {
                 do { try await performance.run() } catch { return .failed("\(error)") }
                 return .finished
@@ -74,10 +74,10 @@ struct Demo: AsyncParsableCommand {
         var exitCode: Int32 = 0
         switch end {
         case .finished: break
-        case .failed(let why): report.complete(Performance.checks, why: why)
-        case .timeIsUp: report.complete(Performance.checks, why: "did not finish within \(seconds) seconds")
+        case .failed(let why): report.complete(DemoRun.checks, reason: why)
+        case .timeIsUp: report.complete(DemoRun.checks, reason: "did not finish within \(seconds) seconds")
         case .interrupted(let signal):
-            report.complete(Performance.checks, why: "interrupted")
+            report.complete(DemoRun.checks, reason: "interrupted")
             exitCode = 128 + signal.rawValue
         }
         report.finish(json: json)

@@ -3,7 +3,7 @@ import NIOHTTP1
 import NIOPosix
 
 /// A complete HTTP response.
-struct HTTPAnswer: Sendable {
+struct HTTPResponse: Sendable {
     var status: Int
     var body: ByteBuffer
     /// Whether the server keeps the connection open after this response.
@@ -51,8 +51,8 @@ struct HTTPConnection: Sendable {
 
     func send(
         _ method: HTTPMethod, _ path: String, body: ByteBuffer? = nil, timeout: TimeAmount = .seconds(5)
-    ) async throws -> HTTPAnswer {
-        let answer = channel.eventLoop.makePromise(of: HTTPAnswer.self)
+    ) async throws -> HTTPResponse {
+        let answer = channel.eventLoop.makePromise(of: HTTPResponse.self)
         let exchange = HTTPExchange(method: method, path: path, body: body, timeout: timeout, answer: answer)
         // On a closed channel, the write fails before it reaches the handler, so the response promise must be failed here.
         channel.writeAndFlush(exchange).whenFailure { answer.fail($0) }
@@ -70,7 +70,7 @@ private struct HTTPExchange: Sendable {
     var path: String
     var body: ByteBuffer?
     var timeout: TimeAmount
-    var answer: EventLoopPromise<HTTPAnswer>
+    var answer: EventLoopPromise<HTTPResponse>
 }
 
 /// A channel handler that writes a request, assembles the response and enforces the request's timeout.
@@ -80,9 +80,9 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
     typealias OutboundOut = HTTPClientRequestPart
 
     private struct Pending {
-        var answer: EventLoopPromise<HTTPAnswer>
+        var answer: EventLoopPromise<HTTPResponse>
         var timeout: Scheduled<Void>
-        var collected = HTTPAnswer(status: 0, body: ByteBuffer(), keepsAlive: true)
+        var collected = HTTPResponse(status: 0, body: ByteBuffer(), keepsAlive: true)
     }
     private var pending: Pending?
 

@@ -27,10 +27,10 @@ final class Report: Sendable {
     }
 
     /// Marks every check that has no result as failed.
-    func complete(_ checks: [any Check], why: String) {
+    func complete(_ checks: [any Check], reason: String) {
         let finished = Set(results.withLock { $0.map(\.check) })
         for check in checks where !finished.contains(check.letter) {
-            add(CheckResult(check: check.letter, name: check.name, passed: false, detail: why, figures: [:]))
+            add(CheckResult(check: check.letter, name: check.name, passed: false, detail: reason, figures: [:]))
         }
     }
 

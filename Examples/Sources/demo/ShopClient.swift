@@ -5,7 +5,7 @@ import NIOHTTP1
 import ShopAPI
 
 /// The error for an HTTP response with an unexpected status or body.
-struct UnexpectedAnswer: Error, CustomStringConvertible {
+struct UnexpectedResponse: Error, CustomStringConvertible {
     var request: String
     var status: Int
     var text: String
@@ -51,7 +51,7 @@ final class ShopClient {
     func expire(_ id: Int) async throws {
         let answer = try await send(.POST, "/cache/\(id)/expire", timeout: .seconds(5))
         guard answer.status == 204 else {
-            throw UnexpectedAnswer(request: "POST /cache/\(id)/expire", status: answer.status, text: String(buffer: answer.body))
+            throw UnexpectedResponse(request: "POST /cache/\(id)/expire", status: answer.status, text: String(buffer: answer.body))
         }
     }
 
@@ -83,7 +83,7 @@ final class ShopClient {
     ) async throws -> Value {
         let answer = try await send(method, path, body: body, timeout: timeout)
         guard answer.status == 200 else {
-            throw UnexpectedAnswer(
+            throw UnexpectedResponse(
                 request: "\(shop.name): \(method) \(path)", status: answer.status, text: String(buffer: answer.body))
         }
         return try JSONDecoder().decode(type, from: answer.body)
@@ -91,7 +91,7 @@ final class ShopClient {
 
     private func send(
         _ method: HTTPMethod, _ path: String, body: ByteBuffer? = nil, timeout: TimeAmount
-    ) async throws -> HTTPAnswer {
+    ) async throws -> HTTPResponse {
         let connection = try await opened()
         return try await connection.send(method, path, body: body, timeout: timeout)
     }

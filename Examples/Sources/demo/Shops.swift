@@ -13,7 +13,7 @@ final class Shops: Sendable {
     private let startsContinuation: AsyncStream<ShopProcess>.Continuation
 
     private struct State {
-        var living: [ShopProcess] = []
+        var running: [ShopProcess] = []
         /// The shops that have been created but that `run` has not launched yet.
         var waiting: [ShopProcess] = []
         var count = 0
@@ -44,10 +44,10 @@ final class Shops: Sendable {
     }
 
     /// Makes the database queries of all shops fail until the returned outage is ended.
-    func breakDatabase() throws -> BrokenDatabase { try BrokenDatabase(settings.database) }
+    func breakDatabase() throws -> DatabaseOutage { try DatabaseOutage(settings.database) }
 
     /// The shops that are expected to be running, in the order in which they were started.
-    var all: [ShopProcess] { state.withLock { $0.living } }
+    var all: [ShopProcess] { state.withLock { $0.running } }
 
     /// Starts `count` more shops, seeded with each other and with the running shops. It does not wait for them to become ready.
     func start(_ count: Int) async throws -> [ShopProcess] {
@@ -58,7 +58,7 @@ final class Shops: Sendable {
             return ports.map { port in
                 state.count += 1
                 let shop = ShopProcess(name: "shop-\(state.count)", peerPort: port, peers: peers, settings: settings)
-                state.living.append(shop)
+                state.running.append(shop)
                 state.waiting.append(shop)
                 startsContinuation.yield(shop)
                 return shop
@@ -68,13 +68,13 @@ final class Shops: Sendable {
 
     /// Removes a shop from `all` without stopping its process.
     func remove(_ shop: ShopProcess) {
-        state.withLock { $0.living.removeAll { $0 === shop } }
+        state.withLock { $0.running.removeAll { $0 === shop } }
     }
 
     /// Waits until every running shop sees exactly as many members as there are running shops and, if `ready` is true, reports that it is
     /// ready.
     /// - Returns: The time spent waiting.
-    func untilOneCluster(ready: Bool = true, timeout: Duration = .seconds(20)) async throws -> Duration {
+    func waitForCluster(ready: Bool = true, timeout: Duration = .seconds(20)) async throws -> Duration {
         let shops = all
         let start = ContinuousClock.now
         try await withThrowingTaskGroup(of: Void.self) { group in

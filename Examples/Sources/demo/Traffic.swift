@@ -90,13 +90,13 @@ final class Traffic: Sendable {
             ids.count == 1 ? "/products/\(ids[0])" : "/products?ids=" + ids.map { String($0) }.joined(separator: ",")
         let start = ContinuousClock.now
         let answer = try await connection.send(.GET, path)
-        guard answer.status == 200, shows(ids[0], answer) else {
-            throw UnexpectedAnswer(request: "GET \(path)", status: answer.status, text: String(buffer: answer.body))
+        guard answer.status == 200, containsProduct(ids[0], answer) else {
+            throw UnexpectedResponse(request: "GET \(path)", status: answer.status, text: String(buffer: answer.body))
         }
         recorder.success(after: ContinuousClock.now - start)
     }
 
-    private func shows(_ id: Int, _ answer: HTTPAnswer) -> Bool {
+    private func containsProduct(_ id: Int, _ answer: HTTPResponse) -> Bool {
         let bytes = answer.body.readableBytesView
         return bytes.contains(Array("\"id\":\(id),".utf8)) || bytes.contains(Array("\"id\":\(id)}".utf8))
     }

@@ -13,7 +13,7 @@ final class ProductStore: Sendable {
     private let pool: DatabasePool
     private let queryDelay: Duration
     /// The path of the outage marker. Product queries fail while this file exists.
-    private let sign: String
+    private let outageMarkerPath: String
     private let queries: Mutex<Queries>
     let productCount: Int
 
@@ -44,7 +44,7 @@ final class ProductStore: Sendable {
 
     private init(pool: DatabasePool, path: String, productCount: Int, queryDelay: Duration) {
         self.pool = pool
-        sign = path + ".down"
+        outageMarkerPath = path + ".down"
         self.productCount = productCount
         self.queryDelay = queryDelay
         self.queries = Mutex(Queries(byProduct: Array(repeating: 0, count: productCount + 1)))
@@ -74,7 +74,7 @@ final class ProductStore: Sendable {
             if $0.byProduct.indices.contains(id) { $0.byProduct[id] += 1 }
         }
         if queryDelay > .zero { try await Task.sleep(for: queryDelay) }
-        if FileManager.default.fileExists(atPath: sign) { throw DatabaseDown() }
+        if FileManager.default.fileExists(atPath: outageMarkerPath) { throw DatabaseDown() }
         return try await pool.read { database in
             let statement = try database.cachedStatement(sql: "SELECT * FROM products WHERE id = ?")
             return try Row.fetchOne(statement, arguments: [id]).map { row in

@@ -44,7 +44,7 @@ struct ProductBody: Decodable {
 }
 
 /// Middleware that turns an unexpected error into a response that describes it. Without this, the response body would be empty.
-struct ErrorAnswers: RouterMiddleware {
+struct ErrorResponseMiddleware: RouterMiddleware {
     func handle(
         _ request: Request, context: ShopContext, next: @concurrent (Request, ShopContext) async throws -> Response
     ) async throws -> Response {

@@ -21,7 +21,7 @@ struct ShopRoutes: Sendable {
 
     func router() -> Router<ShopContext> {
         let router = Router(context: ShopContext.self)
-        router.add(middleware: ErrorAnswers())
+        router.add(middleware: ErrorResponseMiddleware())
         router.get("/products/:id") { _, context in try await get(context) }
         router.get("/products") { request, _ in try await getMany(request) }
         router.put("/products/:id") { request, context in try await put(request, context) }

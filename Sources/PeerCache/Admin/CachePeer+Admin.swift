@@ -30,9 +30,9 @@ extension CachePeer {
     }
 
     /// This peer's status as JSON, or nil if the peer is not listening.
-    var statusJSON: [UInt8]? { cluster.life.transport == nil ? nil : metrics.recent.json(figures) }
+    var statusJSON: [UInt8]? { cluster.life.transport == nil ? nil : metrics.recent.json(statistics) }
 
-    func clusterStatus() async -> ClusterStatus { await metrics.collector.status { self.metrics.recent.status(self.figures) } }
+    func clusterStatus() async -> ClusterStatus { await metrics.collector.status { self.metrics.recent.status(self.statistics) } }
 }
 
 /// Supplies the admin port with the state of a peer.
@@ -43,22 +43,22 @@ private struct PeerAdminSource: AdminDataSource {
     var cacheNames: [String] { peer.engine.caches.all.map(\.name) }
 
     func metrics() -> (contentType: String, body: ByteBuffer) {
-        (MetricsPage.contentType, MetricsPage.text(peer.figures))
+        (MetricsPage.contentType, MetricsPage.text(peer.statistics))
     }
 
     func clusterStatus() async -> ClusterStatus { await peer.clusterStatus() }
 
     func keysAreSecret(in cache: String) -> Bool { peer.engine.caches[cache]?.keysAreSecret == true }
 
-    func report(key: [UInt8], in name: String) async throws(KeyProblem) -> KeyReport {
+    func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
         guard let cache = peer.engine.caches.all.first(where: { $0.name == name }) else { throw .unknownCache }
         let key = cache.key(key), lastRead = cache.trail.last(key.hash)
         let found: KeyExplanation
         do { found = try await KeyExplanation(of: key, in: cache) } catch {
-            throw KeyProblem(message: error.coded?.message ?? "\(error)")
+            throw KeyLookupError(message: error.coded?.message ?? "\(error)")
         }
         return KeyReport(
-            slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isHeld: found.isHeld,
+            slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isStored: found.isHeld,
             stamp: found.stamp, ttlLeftMilliseconds: found.ttlLeftMilliseconds, hasNearCopy: found.hasNearCopy, lastRead: lastRead,
             lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) })
     }
@@ -69,10 +69,10 @@ struct StatusServer: Plugin {
     let callers: RemoteCallers
     let json: @Sendable () -> [UInt8]?
 
-    func answer(_ message: IncomingMessage) -> Bool {
+    func handleRequest(_ message: IncomingMessage) -> Bool {
         guard case .status = message.request else { return false }
         callers.start(message.reply) { [reply = message.reply] in
-            reply.send(json().map { .body(ByteBuffer(bytes: $0)) } ?? .refused(.shuttingDown))
+            reply.send(json().map { .body(ByteBuffer(bytes: $0)) } ?? .rejected(.shuttingDown))
         }
         return true
     }

@@ -14,9 +14,9 @@ final class ClusterCollector: Sendable {
         var waiting: [CheckedContinuation<ClusterStatus, Never>] = []
     }
     private let state = Lock(State())
-    private static let patience = Patience(.milliseconds(800))
+    private static let requestTimeout = RequestTimeout(.milliseconds(800))
     /// The maximum number of concurrent status requests. It bounds memory, because each response can be up to 256 KiB.
-    private static let askedAtOnceMax = 64
+    private static let concurrentRequestsMax = 64
     private let configuration: CachePeerConfiguration
     private let cluster: Cluster
     private let redisPorts: RedisPortMonitor
@@ -36,12 +36,12 @@ final class ClusterCollector: Sendable {
             }
             if let fresh { return continuation.resume(returning: fresh) }
             guard isFirstWaiter else { return }
-            let started = cluster.tasks.start { self.answer(self.status(await self.collect(), own)) }
-            if started == nil { answer(status([:], own)) }
+            let started = cluster.tasks.start { self.resumeWaiters(self.status(await self.collect(), own)) }
+            if started == nil { resumeWaiters(status([:], own)) }
         }
     }
 
-    private func answer(_ status: ClusterStatus) {
+    private func resumeWaiters(_ status: ClusterStatus) {
         let waiting = state.withLock { state in
             state.latest = (status, ClusterClock.monotonicNanoseconds)
             return exchange(&state.waiting, with: [])
@@ -51,9 +51,9 @@ final class ClusterCollector: Sendable {
 
     private func collect() async -> [PeerID: PeerStatus] {
         await withTaskGroup(of: (PeerID, PeerStatus?).self) { group in
-            var remaining = cluster.routing.present.makeIterator(), statuses: [PeerID: PeerStatus] = [:]
-            func askNext() { if let other = remaining.next() { group.addTask { (other, await self.ask(other)) } } }
-            for _ in 0..<Self.askedAtOnceMax { askNext() }
+            var remaining = cluster.routing.reachableMembers.makeIterator(), statuses: [PeerID: PeerStatus] = [:]
+            func askNext() { if let other = remaining.next() { group.addTask { (other, await self.fetchStatus(other)) } } }
+            for _ in 0..<Self.concurrentRequestsMax { askNext() }
             while let (other, answer) = await group.next() {
                 statuses[other] = answer
                 askNext()
@@ -62,8 +62,8 @@ final class ClusterCollector: Sendable {
         }
     }
 
-    private func ask(_ other: PeerID) async -> PeerStatus? {
-        guard case .body(let body) = await cluster.call(other, Message(.status), patience: Self.patience),
+    private func fetchStatus(_ other: PeerID) async -> PeerStatus? {
+        guard case .body(let body) = await cluster.call(other, Message(.status), timeout: Self.requestTimeout),
             let status = try? JSONDecoder().decode(PeerStatus.self, from: Data(body.readableBytesView))
         else { return nil }
         return status.bounded
@@ -78,14 +78,14 @@ final class ClusterCollector: Sendable {
         }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
             let gone = member.status.isPresent ? nil : seconds(since: member.since) ?? .max
-            if let gone, gone > ClusterStatus.goneSecondsMax { return nil }
+            if let gone, gone > ClusterStatus.departedSecondsMax { return nil }
             let isMe = member.record.id == cluster.me
             return ClusterStatus.Member(
                 id: member.record.id.description, name: member.record.name, address: member.record.address.description,
-                zone: member.record.zone, status: member.status, cause: member.cause, goneSeconds: gone,
+                zone: member.record.zone, status: member.status, cause: member.cause, secondsSinceDeparture: gone,
                 seconds: seconds(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
-                told: isMe ? own() : statuses[member.record.id])
+                reported: isMe ? own() : statuses[member.record.id])
         }
         return ClusterStatus(
             cluster: configuration.cluster, me: cluster.me.description, isObserver: cluster.isObserver, members: members,

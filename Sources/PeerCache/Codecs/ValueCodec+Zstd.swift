@@ -18,25 +18,25 @@ extension ValueCodec {
             name: name + "+zstd",
             encode: { value in
                 let bytes = try self.encode(value)
-                return Zstandard.compress(bytes, behind: headerBytes, bytesMin: bytesMin, inflatedMax: inflatedMax) ?? bytes
+                return Zstandard.compress(bytes, skipping: headerBytes, bytesMin: bytesMin, inflatedMax: inflatedMax) ?? bytes
             },
-            decode: { bytes in try self.decode(try Zstandard.inflate(bytes, behind: headerBytes, inflatedMax: inflatedMax) ?? bytes) })
+            decode: { bytes in try self.decode(try Zstandard.inflate(bytes, skipping: headerBytes, inflatedMax: inflatedMax) ?? bytes) })
         codec.isVersioned = isVersioned
         return codec
     }
 }
 
 /// The error for a compressed value that is corrupt or exceeds the size limit.
-struct NotCompressed: Error { let reason: String }
+struct DecompressionError: Error { let reason: String }
 
 /// Wraps libzstd for the compressing codec. The first `headerBytes` bytes of a value are never compressed.
 private enum Zstandard {
     /// The magic number of a compressed value. A value that happens to start with it is always compressed, to avoid ambiguity.
-    private static let mark: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
+    private static let magicNumber: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
 
     /// Returns the compressed value, or nil if it should be stored uncompressed.
-    static func compress(_ bytes: ByteBuffer, behind headerBytes: Int, bytesMin: Int, inflatedMax: Int) -> ByteBuffer? {
-        let body = bytes.readableBytesView.dropFirst(headerBytes), startsWithMagic = body.starts(with: mark)
+    static func compress(_ bytes: ByteBuffer, skipping headerBytes: Int, bytesMin: Int, inflatedMax: Int) -> ByteBuffer? {
+        let body = bytes.readableBytesView.dropFirst(headerBytes), startsWithMagic = body.starts(with: magicNumber)
         guard body.count <= inflatedMax, startsWithMagic || body.count >= max(1, bytesMin) else { return nil }
         var result = ByteBuffer()
         result.reserveCapacity(headerBytes + ZSTD_compressBound(body.count))
@@ -54,13 +54,13 @@ private enum Zstandard {
     }
 
     /// Returns the decompressed value, or nil if it is not compressed.
-    static func inflate(_ bytes: ByteBuffer, behind headerBytes: Int, inflatedMax: Int) throws -> ByteBuffer? {
+    static func inflate(_ bytes: ByteBuffer, skipping headerBytes: Int, inflatedMax: Int) throws -> ByteBuffer? {
         let body = bytes.readableBytesView.dropFirst(headerBytes)
-        guard body.starts(with: mark) else { return nil }
+        guard body.starts(with: magicNumber) else { return nil }
         return try body.withUnsafeBytes { body in
             let size = ZSTD_getFrameContentSize(body.baseAddress, body.count)
             guard size <= UInt64(clamping: inflatedMax) else {
-                throw NotCompressed(reason: "The decompressed size is unknown or exceeds \(inflatedMax) bytes.")
+                throw DecompressionError(reason: "The decompressed size is unknown or exceeds \(inflatedMax) bytes.")
             }
             var result = ByteBuffer()
             result.reserveCapacity(headerBytes + Int(size))
@@ -69,7 +69,7 @@ private enum Zstandard {
                 let count = contexts.with { ZSTD_decompressDCtx($0.inflating, space.baseAddress, Int(size), body.baseAddress, body.count) }
                 return ZSTD_isError(count) == 0 ? count : 0
             }
-            guard count == Int(size) else { throw NotCompressed(reason: "The compressed value is corrupt.") }
+            guard count == Int(size) else { throw DecompressionError(reason: "The compressed value is corrupt.") }
             return result
         }
     }
@@ -77,7 +77,7 @@ private enum Zstandard {
     // MARK: Contexts
 
     /// The working memory of libzstd, a few hundred kilobytes for each value that is being compressed.
-    private struct Context: @unchecked Sendable {  // Only one thread uses it at a time, because `Contexts.with` removes it from the pool.
+    private struct Context: @unchecked Sendable {  // Only one thread uses it at a time, because `ContextPool.with` removes it from the pool.
         let compressing = ZSTD_createCCtx()
         let inflating = ZSTD_createDCtx()
 
@@ -88,15 +88,15 @@ private enum Zstandard {
     }
 
     /// A pool of contexts. Creating one takes longer than compressing a small value.
-    private final class Contexts: Sendable {
-        private static let keptMax = 16
+    private final class ContextPool: Sendable {
+        private static let idleMax = 16
         private let idle = Lock<[Context]>([])
 
         func with<Result>(_ body: (Context) -> Result) -> Result {
             let context = idle.withLock { $0.popLast() } ?? Context()
             defer {
                 let isPooled = idle.withLock { idle in
-                    if idle.count < Self.keptMax { idle.append(context) } else { return false }
+                    if idle.count < Self.idleMax { idle.append(context) } else { return false }
                     return true
                 }
                 if !isPooled { context.free() }
@@ -104,6 +104,6 @@ private enum Zstandard {
             return body(context)
         }
     }
-    private static let contexts = Contexts()
+    private static let contexts = ContextPool()
 }
 #endif

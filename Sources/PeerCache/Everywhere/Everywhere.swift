@@ -3,7 +3,7 @@ public import PeerCacheEngine
 /// A value that every instance keeps in memory, such as settings, prices or permissions. Create one with
 /// ``CachePeer/everywhere(_:initially:refreshEvery:codec:loader:)``.
 public struct Everywhere<Value: Sendable>: Sendable {
-    let core: EverywhereValue
+    let storage: EverywhereValue
     let usage: UsageToken
     @usableFromInline let reader: EverywhereReader
 
@@ -26,7 +26,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
     }
 
     /// The time since the load of the current ``value`` started, or nil if it is still the initial value. Reading it takes a lock.
-    public var age: Duration? { core.ageMilliseconds.map { Duration(milliseconds: $0) } }
+    public var age: Duration? { storage.ageMilliseconds.map { Duration(milliseconds: $0) } }
 
     /// Waits until ``value`` is a loaded value instead of the initial one. Call it before the application starts serving requests.
     ///
@@ -37,7 +37,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
     /// - Throws: `.loadTimedOut`, with the loader's last error as the underlying error. Also `.notRunning`, `.shuttingDown`,
     ///   `.invalidConfiguration`, `.incompatibleCache` and `CancellationError`.
     public func waitUntilLoaded(timeout: Duration = .seconds(60)) async throws {
-        try await PeerCacheError.converting { try await core.waitUntilLoaded(timeout: timeout) }
+        try await PeerCacheError.converting { try await storage.waitUntilLoaded(timeout: timeout) }
     }
 
     /// Loads the value in this process, and returns once every instance has it or a newer one. Call this on one instance after changing the
@@ -49,7 +49,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
     ///   own value). Throws `.invalidConfiguration` for invalid parameters, and on an observer, which cannot distribute a value. Also
     ///   `.valueTooLarge`, `.encodingFailed`, `.overloaded`, `.notRunning` and `.shuttingDown`. After a `CancellationError`, the load
     ///   continues.
-    public func reload() async throws { try await PeerCacheError.converting(core.reload) }
+    public func reload() async throws { try await PeerCacheError.converting(storage.reload) }
 }
 
 extension CachePeer {
@@ -96,7 +96,7 @@ extension CachePeer {
                     return EverywhereValue.Content(bytes: bytes, object: NearBox(value), schema: ValueSchema.fingerprint(of: value))
                 })
         }
-        if let problem = value.problem { engine.caches.noteProblem(problem) } else { value.step() }
-        return Everywhere(core: value, usage: usage, reader: EverywhereReader(value))
+        if let problem = value.problem { engine.caches.recordError(problem) } else { value.step() }
+        return Everywhere(storage: value, usage: usage, reader: EverywhereReader(value))
     }
 }

@@ -6,13 +6,13 @@ internal import PeerCacheEngine
 /// store. The user of a reader must keep that value alive.
 @usableFromInline
 struct EverywhereReader: @unchecked Sendable {  // See above for why this is safe.
-    typealias Place = UnsafeMutablePointer<Atomic<UnsafeRawPointer>>
+    typealias ObjectPointer = UnsafeMutablePointer<Atomic<UnsafeRawPointer>>
 
     private let readers: NearReaders
-    private let place: Place
+    private let place: ObjectPointer
     private let value: Unmanaged<EverywhereValue>
 
-    init(_ value: EverywhereValue) { (readers, place, self.value) = (value.near.readers, value.place, .passUnretained(value)) }
+    init(_ value: EverywhereValue) { (readers, place, self.value) = (value.near.readers, value.currentObject, .passUnretained(value)) }
 
     /// An object that stays alive until it is passed to ``leave(_:)``.
     @usableFromInline

@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 
 /// The type-erased state behind an ``Everywhere`` handle. It runs the loads and sends the requests that its ``EverywhereMachine`` asks for.
 ///
-/// `@unchecked Sendable` is safe because `place` is only assigned in `init` and points to an atomic, and all other properties are
+/// `@unchecked Sendable` is safe because `currentObject` is only assigned in `init` and points to an atomic, and all other properties are
 /// `Sendable` constants.
 final class EverywhereValue: @unchecked Sendable {  // See above for why this is safe.
     struct Content: Sendable {
@@ -14,7 +14,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private struct State: Sendable {
         var machine: EverywhereMachine
         /// The newest known value, which this instance sends to other instances.
-        var held: Content?
+        var latest: Content?
         /// The ``ValueSchema`` fingerprint of `held` on the instance that loaded it.
         var loadedSchema: UInt64 = 0
         /// The number and the error of the last failed load.
@@ -23,7 +23,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         /// The tasks of the running loads, by load number.
         var tasks: [UInt64: UInt64] = [:]
         /// The number of callers that need the first value even though the peer has not found its cluster.
-        var impatientWaiters = 0
+        var urgentWaiters = 0
         /// The monotonic time, in nanoseconds, at which readers without a value get the incomplete one instead of awaiting the local load.
         var fallbackAt: Int64?
 
@@ -36,18 +36,18 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// The near store, which keeps replaced objects alive while they are being read.
     let near: NearStore
     /// A retained pointer to the object that readers see. It is only changed under the lock of `state`.
-    let place: EverywhereReader.Place
+    let currentObject: EverywhereReader.ObjectPointer
     let type: UInt32
     private let cluster: Cluster
     private let loaders: TaskOwner
     private let failure: PeerCacheError?
     private let state: Lock<State>
     private let changes = ChangeSignal()
-    private let hasWarnedOfType = Atomic(false), hasWarnedOfSilence = Atomic(false), hasLoggedSchema = Atomic(false)
+    private let hasWarnedOfType = Atomic(false), hasWarnedOfOverload = Atomic(false), hasLoggedSchema = Atomic(false)
     private let load: @Sendable () async throws -> Content
     private let decode: @Sendable (ByteBuffer) throws -> Content
 
-    private static let patience = Patience(.seconds(10))
+    private static let requestTimeout = RequestTimeout(.seconds(10))
     private static let fallbackNanoseconds: Int64 = 3_000_000_000
     private static let confirmNanoseconds: Int64 = 15_000_000_000
 
@@ -60,15 +60,15 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         self.type = UInt32(truncatingIfNeeded: publicHash(type))
         self.failure = failure ?? Self.problem(name, refreshEvery)
 
-        place = .allocate(capacity: 1)
-        place.initialize(to: Atomic(UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(initially).toOpaque())))
+        currentObject = .allocate(capacity: 1)
+        currentObject.initialize(to: Atomic(UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(initially).toOpaque())))
         state = Lock(State(machine: EverywhereMachine(name: name, refreshMilliseconds: UInt64(max(0, refreshEvery.millisecondsRoundedUp)))))
     }
 
     // No read can be in progress, because readers keep this object alive.
     deinit {
-        Unmanaged<AnyObject>.fromOpaque(place.pointee.load(ordering: .acquiring)).release()
-        place.deallocate()
+        Unmanaged<AnyObject>.fromOpaque(currentObject.pointee.load(ordering: .acquiring)).release()
+        currentObject.deallocate()
     }
 
     private static func problem(_ name: String, _ refreshEvery: Duration) -> PeerCacheError? {
@@ -85,7 +85,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     var problem: PeerCacheError? { failure }
 
     /// The stamp of the value that readers see, or zero if that is the initial one.
-    var stamp: Stamp { state.withLock { $0.machine.shown } }
+    var stamp: Stamp { state.withLock { $0.machine.visibleStamp } }
 
     /// The age of the value that readers see, or nil if that is the initial one.
     var ageMilliseconds: UInt64? {
@@ -96,18 +96,18 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Returns the current object, retained. This is the slow path for a reader that cannot get an epoch record.
     func retained() -> UnsafeRawPointer {
         state.withLock { _ in
-            UnsafeRawPointer(Unmanaged<AnyObject>.fromOpaque(place.pointee.load(ordering: .acquiring)).retain().toOpaque())
+            UnsafeRawPointer(Unmanaged<AnyObject>.fromOpaque(currentObject.pointee.load(ordering: .acquiring)).retain().toOpaque())
         }
     }
 
-    func startOver() {
+    func reset() {
         state.withLock { state in
             if let running = state.machine.running.last {
                 state.failure = (
                     running, PeerCacheError(.indeterminate, "This peer's clock was ahead, so \"\(name)\" is being reloaded.")
                 )
             }
-            state.machine.startOver()
+            state.machine.reset()
         }
     }
 
@@ -125,10 +125,10 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 let running = state.machine.running
                 obsoleteTasks = state.tasks.keys.filter { !running.contains($0) }.compactMap { state.tasks.removeValue(forKey: $0) }
             }
-            guard cluster.life.isRunning || state.machine.isAwaited || state.impatientWaiters > 0 else { return [] }
-            Self.follow(cluster.routing, &state.machine)
+            guard cluster.life.isRunning || state.machine.isAwaited || state.urgentWaiters > 0 else { return [] }
+            Self.updateMembership(cluster.routing, &state.machine)
             let effects = state.machine.step(now: cluster.clock.now())
-            for case .giveUp(let number) in effects {
+            for case .timeOut(let number) in effects {
                 state.noteFailure(number, PeerCacheError(.loadTimedOut, "The loader of \"\(name)\" did not finish within 60 s."))
             }
             return effects
@@ -138,10 +138,10 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         for effect in effects {
             switch effect {
             case .compare(let other):
-                let isStarted = cluster.tasks.start { self.answered(by: other, await self.compare(with: other)) }
+                let isStarted = cluster.tasks.start { self.handleResponse(by: other, await self.compare(with: other)) }
                 if isStarted == nil { state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) } }
             case .load(let number): load(number)
-            case .giveUp: handleFailure()
+            case .timeOut: handleFailure()
             }
         }
     }
@@ -149,26 +149,26 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Serves another version's incomplete value if the local load hangs, because that is better than the initial value.
     private func fallBackIfLocalLoadHangs() {
         let old: UnsafeRawPointer? = state.withLock { state in
-            guard state.machine.shown == .zero, state.machine.held > .zero, let held = state.held else {
+            guard state.machine.visibleStamp == .zero, state.machine.latestStamp > .zero, let held = state.latest else {
                 state.fallbackAt = nil
                 return nil
             }
             let now = ClusterClock.monotonicNanoseconds, fallbackAt = state.fallbackAt ?? now + Self.fallbackNanoseconds
             state.fallbackAt = fallbackAt
             guard now >= fallbackAt, state.machine.fallBackToIncomplete() else { return nil }
-            return show(held.object)
+            return publish(held.object)
         }
         retire(old)
     }
 
-    private static func follow(_ routing: Routing, _ machine: inout EverywhereMachine) {
-        machine.follow(digest: routing.digest) {
+    private static func updateMembership(_ routing: Routing, _ machine: inout EverywhereMachine) {
+        machine.updateMembers(digest: routing.digest) {
             let electable = (routing.view?.members ?? []).filter(\.status.isPlaced).map(\.record.id)
-            return .init(me: routing.me, others: routing.present, electable: electable, digest: routing.digest)
+            return .init(me: routing.me, others: routing.reachableMembers, electable: electable, digest: routing.digest)
         }
     }
 
-    private func answered(by other: PeerID, _ answer: EverywhereMachine.Answer) {
+    private func handleResponse(by other: PeerID, _ answer: EverywhereMachine.Response) {
         state.withLock { $0.machine.answered(by: other, answer, now: cluster.clock.now()) }
         step()
     }
@@ -179,7 +179,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             state.tasks[number] = loaders.start { [self] in
                 // Take the stamp inside the task, because the task may start late and an earlier stamp would lose to an older load. The
                 // stamp exceeds the current one, so that the result replaces the current value.
-                let held = self.state.withLock { $0.machine.held }
+                let held = self.state.withLock { $0.machine.latestStamp }
                 let stamp = cluster.mint(above: held)
                 do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
                     self.failed(number, error)
@@ -197,7 +197,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             let outcome = state.machine.loaded(number, under: stamp, now: cluster.clock.now())
             guard outcome != .obsolete else { return (false, nil) }
             defer { state.hasFailed = false }
-            return (state.hasFailed, outcome == .local ? show(content.object) : take(content, stamp, schema: content.schema, &state))
+            return (state.hasFailed, outcome == .local ? publish(content.object) : adopt(content, stamp, schema: content.schema, &state))
         }
         retire(old)
         if hadFailed {
@@ -219,7 +219,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Falls back to another version's value if readers have none yet, and logs the first of a series of failures.
     private func handleFailure() {
-        retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.held.map { show($0.object) } : nil })
+        retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.latest.map { publish($0.object) } : nil })
         let error: (any Error)? = state.withLock { state in
             defer { state.hasFailed = true }
             return state.hasFailed ? nil : state.failure?.error
@@ -232,15 +232,16 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Adopts a value if the state machine accepts it, and returns the old object for the caller to ``retire(_:)`` after unlocking.
     /// - Parameter schema: The value's fingerprint on the instance that loaded it.
-    private func take(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
+    private func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
         guard state.machine.take(stamp, isComplete: schema == content.schema) else { return nil }
-        (state.held, state.loadedSchema) = (content, schema)
-        return state.machine.shown == stamp ? show(content.object) : nil
+        (state.latest, state.loadedSchema) = (content, schema)
+        return state.machine.visibleStamp == stamp ? publish(content.object) : nil
     }
 
     /// Replaces the object that readers see. Call it under the lock, and ``retire(_:)`` the result after releasing the lock.
-    private func show(_ object: any AnyObject & Sendable) -> UnsafeRawPointer {
-        place.pointee.exchange(UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(object).toOpaque()), ordering: .acquiringAndReleasing)
+    private func publish(_ object: any AnyObject & Sendable) -> UnsafeRawPointer {
+        currentObject.pointee.exchange(
+            UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(object).toOpaque()), ordering: .acquiringAndReleasing)
     }
 
     private func retire(_ old: UnsafeRawPointer?) { if let old { near.retire(object: .fromOpaque(old)) } }
@@ -248,27 +249,27 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     // MARK: Comparing
 
     /// Sends this instance's stamp to another instance, and adopts that instance's value if it is newer.
-    private func compare(with other: PeerID) async -> EverywhereMachine.Answer {
-        let (held, digest) = state.withLock { ($0.machine.held, $0.machine.digest) }
+    private func compare(with other: PeerID) async -> EverywhereMachine.Response {
+        let (held, digest) = state.withLock { ($0.machine.latestStamp, $0.machine.digest) }
         let message = Message(.compareEverywhere(held, placement: digest), cache: Array(name.utf8), fingerprint: type)
-        switch await cluster.call(other, message, patience: Self.patience) {
+        switch await cluster.call(other, message, timeout: Self.requestTimeout) {
         case .everywhere(_, held, _): return .has(held)
         case .everywhere(let bytes, let stamp, let schema):
             guard cluster.clock.accepts(stamp) else { return .none }
             guard let content = try? decode(bytes) else { return incompatible(with: other) }
             // Earlier versions of PeerCache send no fingerprint, so their values count as incomplete if the type has any properties.
-            retire(state.withLock { take(content, stamp, schema: schema, &$0) })
+            retire(state.withLock { adopt(content, stamp, schema: schema, &$0) })
             if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
                 cluster.logger.notice(
                     "Received an everywhere value whose type may have other properties; loading it locally",
                     metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
             }
-            return .heard
+            return .noNewerValue
         case .notOwner: return .disagrees
-        case .refused(.abstained): return .stranger
-        case .noLoader, .refused(.unsupported): return .unaware
-        case .refused(.incompatible): return incompatible(with: other)
-        case .unanswered(.overloaded) where !hasWarnedOfSilence.exchange(true, ordering: .relaxed):
+        case .rejected(.abstained): return .unknownMember
+        case .noLoader, .rejected(.unsupported): return .notRegistered
+        case .rejected(.incompatible): return incompatible(with: other)
+        case .unanswered(.overloaded) where !hasWarnedOfOverload.exchange(true, ordering: .relaxed):
             cluster.logger.warning(
                 "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
@@ -278,7 +279,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Warns once that another instance uses a different type or codec. Each version loads its own value until the deploy ends.
-    private func incompatible(with other: PeerID) -> EverywhereMachine.Answer {
+    private func incompatible(with other: PeerID) -> EverywhereMachine.Response {
         if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
             cluster.logger.warning(
                 "Another peer registered this everywhere value with a different type or codec; each peer loads it separately",
@@ -289,34 +290,35 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Handles another instance's stamp, and fetches its value if that is newer. Called on the connection's event loop.
     func answer(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
-        guard type == self.type, failure == nil else { return reply.refuse(.incompatible) }
-        guard cluster.clock.accepts(stamp) else { return reply.refuse(.clockSkew) }
-        if judge(stamp, digest, reply) { return }
+        guard type == self.type, failure == nil else { return reply.reject(.incompatible) }
+        guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
+        if replyToComparison(stamp, digest, reply) { return }
         callers.start(reply) {
-            if await self.compare(with: reply.connection.peer) == .incompatible { return reply.refuse(.incompatible) }
-            if !self.judge(stamp, digest, reply) { reply.refuse(.timedOut) }
+            if await self.compare(with: reply.connection.peer) == .incompatible { return reply.reject(.incompatible) }
+            if !self.replyToComparison(stamp, digest, reply) { reply.reject(.timedOut) }
             // Starts the local load at once if the new value needs one.
             self.step()
         }
     }
 
     /// Replies to a stamp comparison. Returns false without replying if this instance's value is older.
-    private func judge(_ stamp: Stamp, _ digest: UInt64, _ reply: Reply) -> Bool {
+    private func replyToComparison(_ stamp: Stamp, _ digest: UInt64, _ reply: Reply) -> Bool {
         let (verdict, bytes, schema, held) = state.withLock { state in
-            Self.follow(cluster.routing, &state.machine)
-            let held = state.machine.held
+            Self.updateMembership(cluster.routing, &state.machine)
+            let held = state.machine.latestStamp
             // An observer accepts no requests, so a newer value cannot be fetched from it.
-            let verdict: EverywhereMachine.Verdict =
+            let verdict: EverywhereMachine.ComparisonResult =
                 reply.connection.role == .observer
-                ? held > stamp ? .newer : .same(agrees: true) : state.machine.asked(by: reply.connection.peer, stamp, digest: digest)
-            return (verdict, state.held?.bytes ?? ByteBuffer(), state.loadedSchema, held)
+                ? held > stamp ? .newer : .same(agrees: true)
+                : state.machine.handleComparison(by: reply.connection.peer, stamp, digest: digest)
+            return (verdict, state.latest?.bytes ?? ByteBuffer(), state.loadedSchema, held)
         }
         switch verdict {
         case .newer: reply.send(.everywhere(bytes, held, schema: schema))
         case .behind: return false
         case .same(let agrees):
             reply.send(agrees ? .everywhere(ByteBuffer(), stamp, schema: 0) : cluster.notOwner)
-        case .stranger: reply.refuse(.abstained)
+        case .unknownMember: reply.reject(.abstained)
         }
         return true
     }
@@ -334,11 +336,11 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         // Give the peer time to find its cluster first, so that a joining instance does not query the data source.
         if await !changes.wait(until: min(end, deadline(after: cluster.requestTimeout)), for: isFinished) {
             try Task.checkCancellation()
-            if case .idle = cluster.life.now {
+            if case .idle = cluster.life.currentPhase {
                 throw PeerCacheError(.notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
             }
-            state.withLock { $0.impatientWaiters += 1 }
-            defer { state.withLock { $0.impatientWaiters -= 1 } }
+            state.withLock { $0.urgentWaiters += 1 }
+            defer { state.withLock { $0.urgentWaiters -= 1 } }
             await changes.wait(until: end, for: isFinished)
         }
         if stamp > .zero { return }
@@ -356,7 +358,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         guard !cluster.isObserver else {
             throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
-        try await cluster.life.started()
+        try await cluster.life.waitUntilStarted()
         // If clocks differ, a value with a later stamp may have been loaded earlier. A second load gets a stamp above that one.
         var confirmationTime = Self.confirmNanoseconds
         if try await loadForAll(within: &confirmationTime) { _ = try await loadForAll(within: &confirmationTime) }
@@ -375,9 +377,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         defer { state.withLock { $0.machine.endReload() } }
         step()
         func isStopped() -> Bool { cluster.tasks.isStopped }
-        await changes.wait { isStopped() || state.withLock { $0.machine.hasBrought(number) } != nil }
+        await changes.wait { isStopped() || state.withLock { $0.machine.hasSucceeded(number) } != nil }
         try Task.checkCancellation()
-        let (hasBrought, failure) = state.withLock { ($0.machine.hasBrought(number), $0.failure) }
+        let (hasBrought, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
         guard let hasBrought, !isStopped() else { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
         guard hasBrought else {
             // Report the error of this load, or of a later load that has failed since.
@@ -395,6 +397,6 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             throw PeerCacheError(
                 .indeterminate, "Some peers have not acknowledged the new value of \"\(name)\". They will receive it once reachable.")
         }
-        return state.withLock { $0.machine.isOvertaken }
+        return state.withLock { $0.machine.isSuperseded }
     }
 }

@@ -39,13 +39,13 @@ final class EverywhereValues: Plugin {
     func handle(_ event: PluginEvent) {
         switch event {
         case .tick: for value in all { value.step() }
-        case .clockMovedBack: for value in all { value.startOver() }
+        case .clockMovedBack: for value in all { value.reset() }
         case .stopped: for value in all { value.stopped() }
         default: break
         }
     }
 
-    func answer(_ message: IncomingMessage) -> Bool {
+    func handleRequest(_ message: IncomingMessage) -> Bool {
         guard case .compareEverywhere(let stamp, let placement) = message.request else { return false }
         let name = String(decoding: message.cache, as: UTF8.self)
         if let value = state.withLock({ $0.byName[name]?.value }) {

@@ -28,7 +28,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         var batches: [UInt64: Batch] = [:]
         /// The batch that still accepts keys, for each origin. If a loader's reads were batched with new requests, it would
         /// also wait for the reads of that batch, and under steady traffic the chain would never end.
-        var gathering: [Origin: UInt64] = [:]
+        var openBatches: [Origin: UInt64] = [:]
         var last: UInt64 = 0
 
         mutating func next() -> UInt64 {
@@ -60,39 +60,39 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         let id = state.withLock { $0.next() }, origin = Origin(depth: LoadContext.currentDepth, privateLoads: PrivateLoads.joining)
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { (waiter: Waiter) in
-                enter(key, id, waiter, origin: origin)
-                if Task.isCancelled { leave(id, origin: origin) }
+                addWaiter(key, id, waiter, origin: origin)
+                if Task.isCancelled { cancelWaiter(id, origin: origin) }
             }
         } onCancel: {
-            leave(id, origin: origin)
+            cancelWaiter(id, origin: origin)
         }
     }
 
-    private func enter(_ key: Key, _ id: UInt64, _ waiter: Waiter, origin: Origin) {
+    private func addWaiter(_ key: Key, _ id: UInt64, _ waiter: Waiter, origin: Origin) {
         let isStarted = state.withLock { state in
-            if let batch = state.gathering[origin], state.batches[batch] != nil {
+            if let batch = state.openBatches[origin], state.batches[batch] != nil {
                 state.batches[batch]?.keys.append(key)
                 state.batches[batch]?.waiters[id] = (key, waiter)
-                if state.batches[batch]?.keys.count == countMax { state.gathering[origin] = nil }
+                if state.batches[batch]?.keys.count == countMax { state.openBatches[origin] = nil }
                 return true
             }
             let batch = state.next()
             // The task cannot finish before its batch is registered, because its first step takes this lock.
             guard let task = tasks.start({ await self.run(batch, origin: origin) }) else { return false }
             state.batches[batch] = Batch(keys: [key], waiters: [id: (key, waiter)], task: task)
-            if countMax > 1 { state.gathering[origin] = batch }
+            if countMax > 1 { state.openBatches[origin] = batch }
             return true
         }
         if !isStarted { waiter.resume(returning: nil) }
     }
 
     /// Removes a cancelled waiter, and cancels the batch if that was its last one.
-    private func leave(_ id: UInt64, origin: Origin) {
+    private func cancelWaiter(_ id: UInt64, origin: Origin) {
         let (waiter, task): (Waiter?, UInt64?) = state.withLock { state in
             guard let batch = state.batches.first(where: { $0.value.waiters[id] != nil })?.key else { return (nil, nil) }
             let waiter = state.batches[batch]?.waiters.removeValue(forKey: id)?.waiter
             guard state.batches[batch]?.waiters.isEmpty == true else { return (waiter, nil) }
-            if state.gathering[origin] == batch { state.gathering[origin] = nil }
+            if state.openBatches[origin] == batch { state.openBatches[origin] = nil }
             return (waiter, state.batches.removeValue(forKey: batch)?.task)
         }
         if let task { tasks.cancel(task) }
@@ -102,13 +102,13 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     private func run(_ batch: UInt64, origin: Origin) async {
         var count = 0
         for _ in 0..<Self.pausesMax {
-            let now = state.withLock { $0.gathering[origin] == batch ? $0.batches[batch]?.keys.count : nil }
+            let now = state.withLock { $0.openBatches[origin] == batch ? $0.batches[batch]?.keys.count : nil }
             guard let now, now > count else { break }
             count = now
             try? await ClusterClock.sleep(for: Self.pause)
         }
         let keys = state.withLock { state in
-            if state.gathering[origin] == batch { state.gathering[origin] = nil }
+            if state.openBatches[origin] == batch { state.openBatches[origin] = nil }
             return state.batches[batch]?.keys ?? []
         }
         var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = [], equalKeyCounts: [Key: Int] = [:], seen: Set<[UInt8]> = []

@@ -1,26 +1,26 @@
 internal import PeerCacheEngine
 
 extension ErasedLoader {
-    /// Wraps a typed loader. If `comparesOld` is true, `load` also receives the cached value.
+    /// Wraps a typed loader. If `receivesOldValue` is true, `load` also receives the cached value.
     init<Key: CacheKey, Value: Sendable>(
-        _ names: TagNames, _ codec: ValueCodec<Value>, comparesOld: Bool, decides: Bool,
+        _ names: TagNames, _ codec: ValueCodec<Value>, receivesOldValue: Bool, returnsLoaded: Bool,
         _ load: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>?
     ) {
-        self.init(comparesOld: comparesOld, decides: decides) { bytes, old in
+        self.init(receivesOldValue: receivesOldValue, returnsLoaded: returnsLoaded) { bytes, old in
             guard let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else { return Result() }  // An invalid key has no value.
-            let replaced = old.flatMap { Replaced($0, codec) }
+            let replaced = old.flatMap { PreviousValue($0, codec) }
             return try await load(key, replaced?.value).map { try Result($0, codec, names, replacing: replaced) }
         }
     }
 }
 
 /// The old value that is passed to a loader.
-struct Replaced<Value: Sendable> {
+struct PreviousValue<Value: Sendable> {
     let value: Value
-    let found: Found
+    let found: FoundValue
 
     /// Returns nil if the old value cannot be decoded.
-    init?(_ found: Found, _ codec: ValueCodec<Value>) {
+    init?(_ found: FoundValue, _ codec: ValueCodec<Value>) {
         guard let value = try? codec.decode(found.bytes) else { return nil }
         (self.value, self.found) = (value, found)
     }
@@ -33,7 +33,7 @@ struct Replaced<Value: Sendable> {
 
 extension ErasedLoader.Result {
     init<Value: Sendable>(
-        _ loaded: Loaded<Value>, _ codec: ValueCodec<Value>, _ names: TagNames, replacing old: Replaced<Value>? = nil
+        _ loaded: Loaded<Value>, _ codec: ValueCodec<Value>, _ names: TagNames, replacing old: PreviousValue<Value>? = nil
     ) throws {
         let value = try loaded.value.map { (bytes: try codec.encodeLoaded($0, cache: names.cache), object: NearBox($0)) }
         let tags = if let tags = loaded.tags { names.tags(tags) } else { value.flatMap { old?.tags(of: $0.bytes, codec) } ?? .empty }

@@ -3,10 +3,10 @@ package import PeerCacheEngine
 /// Atomic access to several keys, for the transactions, scripts and multi-key commands of the Redis port.
 extension ByteCache {
     /// Whether the cache is strict, in which case it supports only reads and plain writes.
-    package var isStrict: Bool { core.options.scheme != nil }
+    package var isStrict: Bool { cache.options.scheme != nil }
 
     /// Throws the error of ``change(_:_:)`` if the cache is strict.
-    package func refuseIfStrict() throws { if isStrict { throw PeerCacheError.reporting(core.cannotChange, in: core) } }
+    package func refuseIfStrict() throws { if isStrict { throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache) } }
 
     /// Locks keys and reads them without running loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
     /// - Parameters:
@@ -15,9 +15,9 @@ extension ByteCache {
     ///   - deadline: The monotonic time at which to give up.
     /// - Returns: The locked keys, or nil if an owner runs a version without locks.
     package func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> LockedKeys? {
-        let core = core
+        let core = cache
         do {
-            try refuseVersions(of: core)
+            try rejectIfVersioned(of: core)
             for key in keys { try await core.prepare(key) }
             let keys = keys.map(core.key)
             for key in keys where core.pendingRemovals.covers(key, of: core) {
@@ -29,7 +29,7 @@ extension ByteCache {
 
     /// Waits for the transactions that are writing keys of a strict cache. In other caches the owner delays the read itself.
     package func waitToRead(_ keys: [[UInt8]]) async throws {
-        let core = core
+        let core = cache
         guard let voters = VoterLocks(core) else { return }
         do { try await core.prepare() } catch { throw PeerCacheError.reporting(error, in: core) }
         await voters.waitToRead(keys.map(core.key))
@@ -37,7 +37,7 @@ extension ByteCache {
 
     /// Runs plain writes of a strict cache under the locks of their keys. In other caches the owner delays the writes itself.
     package func excludingTransactions<Result>(on keys: [[UInt8]], _ write: () async throws -> Result) async throws -> Result {
-        guard core.votes != nil else { return try await write() }
+        guard cache.votes != nil else { return try await write() }
         func attempt() async throws -> LockedKeys? {
             let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
             return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
@@ -53,11 +53,11 @@ extension ByteCache {
 
     /// Runs the reads of one command under a shared deadline, unless the cache has a loader.
     package func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
-        await Deadline.limit(to: core.readDeadline(keyCount: keyCount), body)
+        await Deadline.limit(to: cache.readDeadline(keyCount: keyCount), body)
     }
 
     /// The timeout of a single-key command, in nanoseconds.
-    package var callTimeout: Int64 { core.cluster.callTimeout }
+    package var callTimeout: Int64 { cache.cluster.callTimeout }
 
     /// Runs the operations of a command under its deadline, which is a monotonic time.
     package func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async rethrows -> Result {
@@ -65,14 +65,14 @@ extension ByteCache {
     }
 
     /// The cluster's time. A write gets a later stamp if its owner has received any request that was sent after this call.
-    package var now: Stamp { Stamp(clock: core.cluster.clock.reading(), origin: .max) }
+    package var now: Stamp { Stamp(clock: cache.cluster.clock.reading(), origin: .max) }
 
     /// Whether reads of the keys that began after `stamp`, and have finished, form a consistent snapshot.
     ///
     /// An owner that is unreachable or runs a version without locks is not asked, because its keys cannot be locked either. The answer is
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
-        let core = core
+        let core = cache
         guard core.votes == nil, await validate(keys.map(core.key), since: stamp, core) else { return false }
         // An owner that has just left cannot be asked, and a replica may have answered the read in its place.
         return !core.writes.gate.hasChanged(since: stamp)
@@ -91,10 +91,10 @@ extension ByteCache {
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
                         // The command's deadline does not apply, because an owner that times out is assumed to have failed.
-                        let timeout = Patience(.nanoseconds(core.cluster.callTimeout))
+                        let timeout = RequestTimeout(.nanoseconds(core.cluster.callTimeout))
                         let message = core.message(.validate(since: stamp), body: batch.encoded)
-                        switch await core.cluster.call(owner, message, patience: timeout, leavesSilent: true) {
-                        case .refused(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed): return false
+                        switch await core.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
+                        case .rejected(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed): return false
                         default: return true
                         }
                     }
@@ -106,7 +106,7 @@ extension ByteCache {
 
     /// The synchronous form of ``areUnchanged(_:since:)``. It returns false if another peer owns one of the keys.
     package func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool {
-        let core = core
+        let core = cache
         return keys.allSatisfy { OwnerLocks(cache: core).isUnchanged(core.key($0), since: stamp) }
     }
 }

@@ -10,18 +10,18 @@ struct LockReply {
     private enum Presence: UInt8 { case absent, inline, omitted }
 
     var valueBytesMax: Int
-    var looks: [Look]
+    var values: [VersionedValue]
     /// The indices of the entries whose value was omitted.
     private(set) var omitted: [Int] = []
 
-    init(valueBytesMax: Int, looks: [Look]) { (self.valueBytesMax, self.looks) = (valueBytesMax, looks) }
+    init(valueBytesMax: Int, values: [VersionedValue]) { (self.valueBytesMax, self.values) = (valueBytesMax, values) }
 
     func encoded() -> ByteBuffer {
         var buffer = ByteBuffer()
         buffer.writeInteger(UInt32(clamping: valueBytesMax))
-        for entry in looks {
+        for entry in values {
             let presence: Presence = entry.found.map { $0.bytes.readableBytes > Self.inlineBytesMax ? .omitted : .inline } ?? .absent
-            buffer.writeMultipleIntegers(presence.rawValue, entry.guardStamp.clock, entry.guardStamp.origin)
+            buffer.writeMultipleIntegers(presence.rawValue, entry.latestKnownStamp.clock, entry.latestKnownStamp.origin)
             guard let found = entry.found else { continue }
             let value = presence == .inline ? found.bytes : ByteBuffer()
             buffer.writeMultipleIntegers(found.ttlMilliseconds ?? .max, UInt16(found.tags.bytes.count), UInt32(value.readableBytes))
@@ -35,22 +35,22 @@ struct LockReply {
     init?(decoding buffer: ByteBuffer) {
         var buffer = buffer
         guard let limit = buffer.readInteger(as: UInt32.self) else { return nil }
-        self.init(valueBytesMax: Int(limit), looks: [])
+        self.init(valueBytesMax: Int(limit), values: [])
         while buffer.readableBytes > 0 {
             guard let (code, clock, origin) = buffer.readMultipleIntegers(as: (UInt8, UInt64, UInt32).self),
                 let presence = Presence(rawValue: code)
             else { return nil }
-            var entry = Look(found: nil, guardStamp: Stamp(clock: clock, origin: origin))
+            var entry = VersionedValue(found: nil, latestKnownStamp: Stamp(clock: clock, origin: origin))
             if presence != .absent {
                 guard let (ttl, tagBytes, valueBytes) = buffer.readMultipleIntegers(as: (UInt64, UInt16, UInt32).self),
                     let tags = buffer.readSlice(length: Int(tagBytes))?.withUnsafeReadableBytes({ ValueTags($0) }),
                     let value = buffer.readSlice(length: Int(valueBytes))
                 else { return nil }
-                entry.found = Found(
-                    bytes: value, stamp: entry.guardStamp, ttlMilliseconds: ttl == .max ? nil : ttl, source: .peer, tags: tags)
+                entry.found = FoundValue(
+                    bytes: value, stamp: entry.latestKnownStamp, ttlMilliseconds: ttl == .max ? nil : ttl, source: .peer, tags: tags)
             }
-            if presence == .omitted { omitted.append(looks.count) }
-            looks.append(entry)
+            if presence == .omitted { omitted.append(values.count) }
+            values.append(entry)
         }
     }
 }

@@ -7,7 +7,7 @@ struct LockServer: Plugin {
     /// The longest wait that a caller can request, which also bounds the lock's lease.
     private static let lockWaitMillisecondsMax: UInt64 = 60_000
 
-    func answer(_ message: IncomingMessage) -> Bool {
+    func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
         case .lock(let token, let waitMilliseconds, let isReadOnly, let wantsValues, let scheme):
             guard let (request, keys) = accept(message, isForOwner: true, isStrict: scheme != nil) else { break }
@@ -19,12 +19,12 @@ struct LockServer: Plugin {
             guard let (request, keys) = accept(message, isForOwner: false, isStrict: nil) else { break }
             // The task of an earlier lock request may not have reached these keys yet, and nothing would release them afterwards.
             request.cache.updateQueue.abortRequests(of: token)
-            for key in keys { request.cache.updateQueue.end(key.bytes, token) }
+            for key in keys { request.cache.updateQueue.release(key.bytes, token) }
             message.reply.send(.ok)
         case .validate(let stamp):
             guard let (request, keys) = accept(message, isForOwner: true, isStrict: false) else { break }
             message.reply.send(
-                keys.allSatisfy { OwnerLocks(cache: request.cache).isUnchanged($0, since: stamp) } ? .ok : .refused(.overtaken))
+                keys.allSatisfy { OwnerLocks(cache: request.cache).isUnchanged($0, since: stamp) } ? .ok : .rejected(.overtaken))
         default: return false
         }
         return true
@@ -36,7 +36,7 @@ struct LockServer: Plugin {
         guard let request = callers.accept(message, isForOwner: isForOwner) else { return nil }
         let isExpected = isStrict != (request.cache.votes == nil)
         guard isExpected, let keys = WireKeys(message.body) else {
-            message.reply.refuse(isExpected ? .malformed : .unsupported)
+            message.reply.reject(isExpected ? .malformed : .unsupported)
             return nil
         }
         return (request, keys.map { request.cache.key(Array($0)) })
@@ -51,7 +51,7 @@ struct LockServer: Plugin {
                 withValues ? min($0.readableBytes, LockReply.inlineBytesMax) : 0
             }
             guard !values.isEmpty else { return reply.send(cache.cluster.notOwner) }
-            reply.send(.body(LockReply(valueBytesMax: cache.cluster.valueBytesMax, looks: values).encoded()))
+            reply.send(.body(LockReply(valueBytesMax: cache.cluster.valueBytesMax, values: values).encoded()))
         }
     }
 

@@ -18,7 +18,7 @@ package struct LockedKeys: Sendable {
     /// The state of a key at the time it was locked.
     package struct Entry: Sendable {
         /// The cached value. Its bytes are empty if no values were requested.
-        package var held: ByteCache.Held?
+        package var held: ByteCache.Entry?
         /// The key's version, which changes with every write and removal.
         package var version: Stamp
         /// The cluster's time when the key was read.
@@ -102,7 +102,7 @@ package struct LockedKeys: Sendable {
     private mutating func acquire(_ keys: [HashedKey], valueBytesMax: Int?) async throws -> Bool {
         var bytes = 0
         let routing = cluster.routing
-        guard let groups = KeyBatch.groupedByOwner(keys, routing) else { throw KeyClient(cluster: cluster).nobodyOwns }
+        guard let groups = KeyBatch.groupedByOwner(keys, routing) else { throw KeyClient(cluster: cluster).noOwnerError }
         for (owner, owned) in groups {
             var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
             while !rest.isEmpty {
@@ -115,17 +115,17 @@ package struct LockedKeys: Sendable {
                 case .retry: throw Refused()
                 case .locked(let reply):
                     let now = cluster.now
-                    for (index, versioned) in reply.looks.enumerated() {
+                    for (index, versioned) in reply.values.enumerated() {
                         let key = batch.keys[index]
                         var found = versioned.found
                         if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) { found = nil }
                         entries[key.bytes] = Entry(
-                            held: found.map(ByteCache.Held.init), version: versioned.guardStamp, readAt: now,
+                            held: found.map(ByteCache.Entry.init), version: versioned.latestKnownStamp, readAt: now,
                             valueBytesMax: reply.valueBytesMax, owner: owner)
                         bytes += versioned.found?.bytes.readableBytes ?? 0
                     }
                     if let valueBytesMax, bytes > valueBytesMax { throw TooLarge() }
-                    rest = rest.dropFirst(reply.looks.count)
+                    rest = rest.dropFirst(reply.values.count)
                 }
             }
         }
@@ -143,7 +143,7 @@ package struct LockedKeys: Sendable {
     private mutating func readByQuorum(_ keys: [HashedKey], valueBytesMax: Int) async throws {
         let bytes = Lock(0)
         let values = try await cache.loadMany(count: keys.count) { [cache] index in
-            let found = try await cache.readHeldUncounted(keys[index])
+            let found = try await cache.readCachedUncounted(keys[index])
             try bytes.withLock { bytes in
                 bytes += found?.bytes.readableBytes ?? 0
                 if bytes > valueBytesMax { throw TooLarge() }
@@ -155,7 +155,7 @@ package struct LockedKeys: Sendable {
         let now = cluster.now
         for case (let index, let found?) in values {
             entries[keys[index].bytes] = Entry(
-                held: ByteCache.Held(found), version: found.stamp, readAt: now, valueBytesMax: cluster.valueBytesMax, source: found.source)
+                held: ByteCache.Entry(found), version: found.stamp, readAt: now, valueBytesMax: cluster.valueBytesMax, source: found.source)
         }
     }
 
@@ -164,30 +164,30 @@ package struct LockedKeys: Sendable {
             let values = await OwnerLocks(cache: cache).lock(batch.keys, with: lock.token == 0 ? nil : lock) {
                 withValues ? $0.readableBytes : 0
             }
-            return values.isEmpty ? .retry : .locked(LockReply(valueBytesMax: cluster.valueBytesMax, looks: values))
+            return values.isEmpty ? .retry : .locked(LockReply(valueBytesMax: cluster.valueBytesMax, values: values))
         }
         let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
-        var timeout = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
+        var timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
         timeout.silenceDeadline = lock.deadline
         let request = Request.lock(
             token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, wantsValues: withValues)
         let body: ByteBuffer
-        switch await cluster.call(owner, cache.message(request, body: batch.encoded), patience: timeout, leavesSilent: true) {
+        switch await cluster.call(owner, cache.message(request, body: batch.encoded), timeout: timeout, failsIfUnresponsive: true) {
         case .body(let bytes): body = bytes
-        case .refused(.unsupported): return .unsupported
-        case .refused(.shuttingDown), .unanswered: return .retry
+        case .rejected(.unsupported): return .unsupported
+        case .rejected(.shuttingDown), .unanswered: return .retry
         case .notOwner(let placement):
             _ = KeyClient(cluster: cluster).refused(under: placement, by: owner, routing)
             return .retry
         case let response: throw cache.error(of: response, from: owner)
         }
-        guard var reply = LockReply(decoding: body), 1...batch.keys.count ~= reply.looks.count else {
+        guard var reply = LockReply(decoding: body), 1...batch.keys.count ~= reply.values.count else {
             throw PeerCacheError(.peerUnreachable, "peer \(owner) sent a malformed reply to a lock request")
         }
         for index in reply.omitted {
-            switch await cache.fetch(batch.keys[index], from: owner, patience: Patience(cluster.makeDeadline(at: lock.deadline))) {
-            case .held(let found): reply.looks[index] = Look(found: found, guardStamp: found.stamp)
-            case .absent(let stamp): reply.looks[index] = Look(found: nil, guardStamp: stamp)
+            switch await cache.fetch(batch.keys[index], from: owner, timeout: RequestTimeout(cluster.makeDeadline(at: lock.deadline))) {
+            case .held(let found): reply.values[index] = VersionedValue(found: found, latestKnownStamp: found.stamp)
+            case .absent(let stamp): reply.values[index] = VersionedValue(found: nil, latestKnownStamp: stamp)
             case .refused, .unknown: return .retry
             }
         }
@@ -212,7 +212,7 @@ package struct LockedKeys: Sendable {
 
     private func release(_ keys: [HashedKey], at owner: PeerID) {
         guard owner != cluster.me else {
-            for key in keys { cache.updateQueue.end(key.bytes, lock.token) }
+            for key in keys { cache.updateQueue.release(key.bytes, lock.token) }
             return
         }
         for batch in KeyBatch.all(of: keys) { cluster.post(cache.message(.unlock(token: lock.token), body: batch.encoded), to: owner) }
@@ -237,7 +237,7 @@ package struct LockedKeys: Sendable {
             try await PeerCacheError.converting { try await writeByQuorum(content, to: key) }
             return true
         }
-        if isOverwrite, kept.isEmpty { entry.version = Look.overwriteGuard }
+        if isOverwrite, kept.isEmpty { entry.version = VersionedValue.overwriteStamp }
         guard
             try await PeerCacheError.converting({
                 try await writeLocked(content, keeping: kept, to: key, version: entry.version, at: owner)
@@ -256,9 +256,9 @@ package struct LockedKeys: Sendable {
     /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
     package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
         guard let entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else { return }
-        func decide(_ found: Found?) -> (Change, isWritten: Bool) {
+        func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
             // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
-            if found?.stamp == entry.held?.stamp { return (.write(content, keeps: kept), true) }
+            if found?.stamp == entry.held?.stamp { return (.write(content, preserving: kept), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
             // If the new value was to inherit the old one's expiry, it has expired too and is not written.
             return (kept.isEmpty ? .write(content) : .keep, true)
@@ -290,23 +290,25 @@ package struct LockedKeys: Sendable {
 
     /// Returns false if the owner has not acknowledged the write.
     private func writeLocked(
-        _ content: Content, keeping kept: Change.Kept, to key: HashedKey, version: Stamp, at owner: PeerID
+        _ content: Content, keeping kept: UpdateAction.PreservedAttributes, to key: HashedKey, version: Stamp, at owner: PeerID
     ) async throws -> Bool {
         let deadline = cluster.makeDeadline(at: writeDeadline)
         if owner == cluster.me {
             await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
-            guard let merged = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
+            guard let merged = key.withView({ cache.owner.inheritAttributes(content, keeping: kept, of: $0, seen: version) }) else {
                 return false
             }
-            let versioned = Look(found: nil, guardStamp: version, turn: lock.token)
-            let status = try await cache.owner.write(KeyOwner.Write(content: merged, look: versioned), to: key, deadline: deadline).status
+            let versioned = VersionedValue(found: nil, latestKnownStamp: version, updateLock: lock.token)
+            let status = try await cache.owner.write(
+                KeyOwner.Write(content: merged, versionedValue: versioned), to: key, deadline: deadline
+            ).status
             return status == .ok || status == .superseded
         }
-        let request = Request.change(begun: cluster.now, expected: version, turn: lock.token, keeps: kept)
-        switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), patience: Patience(deadline)) {
-        case .written(let stamp, _): FastCache(cache: cache).acknowledged(key, stamp, by: owner)
+        let request = Request.compareAndSet(begun: cluster.now, expected: version, updateLock: lock.token, preserving: kept)
+        switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline)) {
+        case .written(let stamp, _): PrimaryBackupCache(cache: cache).acknowledged(key, stamp, by: owner)
         case .superseded(let stamp): cache.dropNear(key, below: stamp)
-        case .timedOut: throw cache.owner.unconfirmed
+        case .timedOut: throw cache.owner.unacknowledgedError
         default: return false
         }
         return true

@@ -12,8 +12,8 @@ struct OwnerLocks {
     ///   - byteCount: Returns the number of bytes that a value adds to the result.
     /// - Returns: The state of a prefix of the keys, which is empty unless this peer serves all of them. The prefix ends at a key that
     ///   cannot be locked in time or before a placement change, or when the result fills one reply.
-    func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [Look] {
-        var values: [Look] = [], bytes = 0
+    func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [VersionedValue] {
+        var values: [VersionedValue] = [], bytes = 0
         // Request every slot that is still being taken over, so that the caller does not have to restart once per slot.
         let routing = cluster.routing
         guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
@@ -22,11 +22,11 @@ struct OwnerLocks {
             if let lock {
                 guard await cache.updateQueue.acquire(key.bytes, lock) else { break }
                 guard !cache.writes.gate.isClosed, lock.isReadOnly || cache.replicator.lease.allowsWrites else {
-                    cache.updateQueue.end(key.bytes, lock.token)
+                    cache.updateQueue.release(key.bytes, lock.token)
                     break
                 }
             }
-            guard var versioned = await cache.owner.look(at: key, turn: lock?.token ?? 0) else { break }
+            guard var versioned = await cache.owner.readForUpdate(at: key, updateLock: lock?.token ?? 0) else { break }
             if let value = versioned.found?.bytes {
                 let count = byteCount(value)
                 if count == 0 { versioned.found?.bytes = ByteBuffer() }

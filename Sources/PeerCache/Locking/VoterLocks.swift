@@ -8,7 +8,7 @@ struct VoterLocks: Sendable {
     /// The minimum number of peers at which a key is locked. With fewer, two simultaneous joins could replace all of them.
     private static let votersMin = 3
     /// How long a read waits for a voter. This is longer than the lease of an ordinary transaction.
-    private static let readTimeout = Patience(.seconds(6))
+    private static let readTimeout = RequestTimeout(.seconds(6))
 
     let cache: UntypedCache
     let scheme: QuorumScheme
@@ -21,7 +21,7 @@ struct VoterLocks: Sendable {
     }
 
     private func voters(of key: HashedKey, _ routing: Routing) -> [PeerID] {
-        routing.holders(key.hash, copies: max(scheme.copies, Self.votersMin))
+        routing.replicas(key.hash, copies: max(scheme.copies, Self.votersMin))
     }
 
     /// Groups keys by the peers that hold their locks. Peers and keys are in lock order.
@@ -40,13 +40,13 @@ struct VoterLocks: Sendable {
         for batch in KeyBatch.all(of: keys) {
             let wait = lock.deadline - ClusterClock.monotonicNanoseconds
             guard wait > 0 else { return false }
-            let timeout = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
+            let timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
             let request = Request.lock(
                 token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, scheme: scheme)
-            switch await cluster.call(voter, cache.message(request, body: batch.encoded), patience: timeout, leavesSilent: true) {
+            switch await cluster.call(voter, cache.message(request, body: batch.encoded), timeout: timeout, failsIfUnresponsive: true) {
             case .body: continue
             case .timedOut: return false
-            case .refused(.overloaded), .unanswered(.overloaded): throw cache.error(of: .unanswered(.overloaded), from: voter)
+            case .rejected(.overloaded), .unanswered(.overloaded): throw cache.error(of: .unanswered(.overloaded), from: voter)
             case .unanswered(.cancelled): throw CancellationError()
             default: return ClusterClock.monotonicNanoseconds < lock.deadline
             }
@@ -81,6 +81,6 @@ struct VoterLocks: Sendable {
             return true
         }
         let message = cache.message(.lock(token: 0, waitMilliseconds: 0, isReadOnly: false, scheme: scheme), body: batch.encoded)
-        return await cluster.call(voter, message, patience: Self.readTimeout, leavesSilent: true).status == .ok
+        return await cluster.call(voter, message, timeout: Self.readTimeout, failsIfUnresponsive: true).status == .ok
     }
 }

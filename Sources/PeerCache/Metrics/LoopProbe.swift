@@ -3,10 +3,10 @@ internal import PeerCacheEngine
 /// Measures how long a new task waits for each event loop. A loop that is blocked or starved of CPU time delays all of its requests.
 struct LoopProbe: Sendable {
     /// The loops with an outstanding probe, and the time at which each probe was submitted.
-    private final class Asked: Sendable { let loops = Lock<[ObjectIdentifier: Int64]>([:]) }
+    private final class PendingProbes: Sendable { let loops = Lock<[ObjectIdentifier: Int64]>([:]) }
 
     let delays = StripedHistograms<CacheMetrics.Single>(.delays)
-    private let asked = Asked()
+    private let pending = PendingProbes()
 
     /// Probes every loop, once per second. If a loop's last probe is still pending, its delay so far is recorded instead, so that a
     /// permanently blocked loop shows up in the metric.
@@ -14,7 +14,7 @@ struct LoopProbe: Sendable {
         let now = ClusterClock.monotonicNanoseconds
         for loop in group.makeIterator() {
             let id = ObjectIdentifier(loop)
-            let pendingSince = asked.loops.withLock { asked -> Int64? in
+            let pendingSince = pending.loops.withLock { asked -> Int64? in
                 if let before = asked[id] { return before }
                 asked[id] = now
                 return nil
@@ -23,9 +23,9 @@ struct LoopProbe: Sendable {
                 delays.record(.all, since: pendingSince)
                 continue
             }
-            loop.execute { [delays, asked] in
+            loop.execute { [delays, pending] in
                 delays.record(.all, since: now)
-                asked.loops.withLock { $0[id] = nil }
+                pending.loops.withLock { $0[id] = nil }
             }
         }
     }

@@ -35,7 +35,7 @@ extension Metric {
             label: "code",
             source: .read { source in
                 source.caches.flatMap { cache in
-                    ErrorKind.ofOperations.map {
+                    ErrorKind.operationErrors.map {
                         MetricSample(cache.metrics.labels, "\($0)", .count(cache.errors.value($0)))
                     }
                 }
@@ -100,7 +100,7 @@ extension Metric {
             source: .read { source in
                 let counts = [
                     ("unsettled", source.slots.unsettled), ("owed", source.slots.owed), ("dirty", source.slots.dirty),
-                    ("silent", source.silentSlots),
+                    ("silent", source.nonVotingSlots),
                 ]
                 return counts.map { MetricSample(source.labels, $0, .gauge(Double($1))) }
             }),
@@ -140,7 +140,7 @@ extension Metric {
         gauge("tier_pending_writes", "Changed keys not yet written to the backing store") {
             Double($0.tier?.pendingCount ?? 0)
         },
-        region("region_reached", "1 if the other region acknowledges writes, otherwise 0") { $0.isReached ? 1 : 0 },
+        region("region_reached", "1 if the other region acknowledges writes, otherwise 0") { $0.isReachable ? 1 : 0 },
         region("region_behind_seconds", "Age of the oldest write that the other region has not acknowledged") {
             Double($0.behind) / 1_000
         },
@@ -239,7 +239,7 @@ extension Metric {
         Metric(name: name, kind: .counter, help: help, source: .peer(counter))
     }
 
-    private static func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerFigures) -> Double) -> Metric {
+    private static func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerStatistics) -> Double) -> Metric {
         Metric(name: name, kind: .gauge, help: help, source: .read { [MetricSample($0.labels, nil, .gauge(read($0)))] })
     }
 
@@ -253,7 +253,7 @@ extension Metric {
             })
     }
 
-    private static func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerFigures) -> UInt64) -> Metric {
+    private static func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerStatistics) -> UInt64) -> Metric {
         Metric(name: name, kind: .counter, help: help, source: .read { [MetricSample($0.labels, nil, .count(read($0)))] })
     }
 
@@ -276,11 +276,11 @@ extension Metric {
     }
 
     private static func process(
-        _ name: String, _ kind: Kind, _ help: String, _ read: @escaping @Sendable (ProcessFigures) -> Double?
+        _ name: String, _ kind: Kind, _ help: String, _ read: @escaping @Sendable (ProcessStatistics) -> Double?
     ) -> Metric {
         Metric(
             name: name, kind: kind, help: help,
             source: .read { source in source.process.flatMap(read).map { [MetricSample(MetricLabels([]), nil, .gauge($0))] } ?? [] },
-            isOfProcess: true)
+            isProcessMetric: true)
     }
 }

@@ -9,7 +9,7 @@ struct Metric: Sendable {
         /// One counter per cache, or several that differ in the value of ``Metric/label``.
         case caches([(value: String?, counter: CacheCounter)])
         case peer(PeerCounter)
-        case read(@Sendable (PeerFigures) -> [MetricSample])
+        case read(@Sendable (PeerStatistics) -> [MetricSample])
     }
 
     /// The prefix of all metric names, except for the process metrics, which use the standard names of the Prometheus client libraries.
@@ -24,11 +24,11 @@ struct Metric: Sendable {
     var label: String?
     var source: Source
     /// Process metrics have no prefix or labels, and appear only on `/metrics` because other libraries report them to swift-metrics.
-    var isOfProcess = false
+    var isProcessMetric = false
 
-    var fullName: String { isOfProcess ? name : Self.prefix + name }
+    var fullName: String { isProcessMetric ? name : Self.prefix + name }
 
-    func samples(_ source: PeerFigures) -> [MetricSample] {
+    func samples(_ source: PeerStatistics) -> [MetricSample] {
         switch self.source {
         case .caches(let counters):
             source.caches.flatMap { cache in

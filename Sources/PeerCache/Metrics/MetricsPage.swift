@@ -7,9 +7,9 @@ struct MetricsPage {
     private var page = ByteBuffer()
 
     /// Renders the page, which has about 200 lines for the peer and 100 for each cache. Takes O(samples) time.
-    static func text(_ source: PeerFigures) -> ByteBuffer {
+    static func text(_ source: PeerStatistics) -> ByteBuffer {
         var source = source, page = MetricsPage()
-        source.process = ProcessFigures()
+        source.process = ProcessStatistics()
         page.page.reserveCapacity(32 * 1024 + source.caches.count * 12 * 1024)
         for metric in Metric.all { page.write(metric, metric.samples(source)) }
         return page.page

@@ -21,7 +21,7 @@ final class MetricsReporter: Sendable {
         var timers = 0
     }
     /// The most durations to report per second, in total and per histogram, because backends such as StatsD send a packet for each.
-    private static let durationsMax = 2000, durationsOfOneMax = 100
+    private static let durationsMax = 2000, durationsPerHistogramMax = 100
     private let state = Lock(State())
     private let factory: any MetricsFactory
 
@@ -29,12 +29,12 @@ final class MetricsReporter: Sendable {
 
     /// Creates a new cache's counters, so that they exist with a value of 0 before the first report. Existing counters are left unchanged,
     /// because a name can be registered again with other types.
-    func announce(_ labels: MetricLabels) {
+    func register(_ labels: MetricLabels) {
         state.withLock { state in
             for (index, metric) in Metric.all.enumerated() {
                 guard case .caches(let counters) = metric.source else { continue }
                 for (label, _) in counters where state.handlers[Key(metric: index, labels: labels.text, label: label)] == nil {
-                    tell(index, metric, MetricSample(labels, label, .count(0)), &state)
+                    report(index, metric, MetricSample(labels, label, .count(0)), &state)
                 }
             }
         }
@@ -44,15 +44,15 @@ final class MetricsReporter: Sendable {
 
     /// Reads all samples. Call this before taking the reporter's lock to avoid a deadlock, because a cache registration holds a lock that
     /// some samples need while it waits for the reporter's lock.
-    private static func samples(_ source: PeerFigures) -> [Sample] {
+    private static func samples(_ source: PeerStatistics) -> [Sample] {
         Metric.all.enumerated().flatMap { index, metric -> [Sample] in
-            if metric.isOfProcess || metric.name == Metric.loadDuration { return [] }
+            if metric.isProcessMetric || metric.name == Metric.loadDuration { return [] }
             return metric.samples(source).map { (index, metric, $0) }
         }
     }
 
     /// Creates a new peer's metrics without recording values, so that the backend lists them before the peer runs.
-    func announce(_ source: PeerFigures) {
+    func announce(_ source: PeerStatistics) {
         let samples = Self.samples(source)
         state.withLock { state in
             for (index, metric, sample) in samples {
@@ -61,11 +61,11 @@ final class MetricsReporter: Sendable {
         }
     }
 
-    func report(_ source: PeerFigures) {
+    func report(_ source: PeerStatistics) {
         let samples = Self.samples(source)
         state.withLock { state in
             state.round += 1
-            for (index, metric, sample) in samples { tell(index, metric, sample, &state) }
+            for (index, metric, sample) in samples { report(index, metric, sample, &state) }
             // Destroy the series of departed peers, which would otherwise accumulate with every deploy. Wait one extra round, because a new
             // cache may have been announced after `source` was captured.
             for (key, entry) in state.handlers where entry.round + 1 < state.round {
@@ -76,10 +76,10 @@ final class MetricsReporter: Sendable {
         }
     }
 
-    private func tell(_ index: Int, _ metric: Metric, _ sample: MetricSample, _ state: inout State) {
+    private func report(_ index: Int, _ metric: Metric, _ sample: MetricSample, _ state: inout State) {
         let key = Key(metric: index, labels: sample.labels.text, label: sample.label)
         var handler = state.handlers[key]?.handler ?? make(metric, sample)
-        handler.tell(sample.value, durationsMax: UInt64(min(Self.durationsOfOneMax, Self.durationsMax / max(1, state.timers))))
+        handler.report(sample.value, durationsMax: UInt64(min(Self.durationsPerHistogramMax, Self.durationsMax / max(1, state.timers))))
         state.handlers[key] = (handler, state.round)
     }
 
@@ -97,26 +97,26 @@ final class MetricsReporter: Sendable {
 }
 
 extension MetricsReporter.Handler {
-    mutating func tell(_ value: MetricSample.Value, durationsMax: UInt64) {
+    mutating func report(_ value: MetricSample.Value, durationsMax: UInt64) {
         switch (self, value) {
         case (.counter(let counter, let reported), .count(let total)):
-            let gained = Self.gained(reported, total)
+            let gained = Self.delta(reported, total)
             if gained > 0 { counter.increment(by: Int64(clamping: gained)) }
             self = .counter(counter, reported: total)
         case (.seconds(let counter, let reported), .nanoseconds(let total)):
-            let gained = Self.gained(reported, total)
+            let gained = Self.delta(reported, total)
             if gained > 0 { counter.increment(by: Double(gained) / 1_000_000_000) }
             self = .seconds(counter, reported: total)
         case (.gauge(let recorder), .gauge(let value)): recorder.record(value)
         case (.timer(let timer, let reported), .histogram(let reading)):
-            Self.record(zip(reported, reading.counts).map { Self.gained($0, $1) }, reading.buckets, timer, durationsMax)
+            Self.record(zip(reported, reading.counts).map { Self.delta($0, $1) }, reading.buckets, timer, durationsMax)
             self = .timer(timer, reported: reading.counts)
         default: break  // All samples of a metric have the same kind.
         }
     }
 
     /// Returns the increase since the last report. A lower total means that the counter was reset by a new connection.
-    private static func gained(_ reported: UInt64, _ total: UInt64) -> UInt64 { total >= reported ? total - reported : total }
+    private static func delta(_ reported: UInt64, _ total: UInt64) -> UInt64 { total >= reported ? total - reported : total }
 
     /// Records the midpoint of each bucket in proportion to its count, and at least once for every non-empty bucket.
     private static func record(_ gained: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {

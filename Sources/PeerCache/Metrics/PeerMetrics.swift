@@ -9,15 +9,15 @@ final class PeerMetrics: Sendable {
     /// The swift-metrics reporter, or nil if no metrics backend is configured.
     let reporter: MetricsReporter?
     let loops = LoopProbe()
-    let recent: RecentFigures
+    let recent: RecentStatistics
     let redisPorts = RedisPortMonitor()
     /// The titles of the advice that has already been logged.
-    let advised = Lock<Set<String>>([])
+    let loggedAdvice = Lock<Set<String>>([])
     let collector: ClusterCollector
     let server = Lock<AdminServer?>(nil)
 
     init(_ configuration: CachePeerConfiguration, cluster: Cluster, hotKeys: HotKeys) {
-        recent = RecentFigures(configuration, hotKeys: hotKeys, redisPorts: redisPorts)
+        recent = RecentStatistics(configuration, hotKeys: hotKeys, redisPorts: redisPorts)
         collector = ClusterCollector(configuration, cluster: cluster, redisPorts: redisPorts)
         let factory = configuration.metricsFactory ?? MetricsSystem.factory, region = configuration.identity.region
         self.factory = factory is NOOPMetricsHandler ? nil : factory
@@ -26,14 +26,14 @@ final class PeerMetrics: Sendable {
     }
 
     /// Records a sample for the admin page. Called every ten seconds.
-    func note(_ figures: PeerFigures) {
-        recent.note(figures)
+    func recordSample(_ figures: PeerStatistics) {
+        recent.recordSample(figures)
         redisPorts.sample()
     }
 
     func cache(_ name: String) -> CacheMetrics {
         let labels = labels.adding("cache", name)
-        reporter?.announce(labels)
+        reporter?.register(labels)
         return CacheMetrics(
             labels: labels,
             loadTimer: factory.map { Timer(label: Metric.prefix + Metric.loadDuration, dimensions: labels.pairs, factory: $0) })

@@ -9,15 +9,15 @@ struct CacheHosting: Plugin {
     let register: @Sendable (String, CacheOptions, CacheTypes) -> UntypedCache?
 
     /// Announces caches on a connection. `isRelayed` marks caches that are forwarded for an observer, which connects to only a few peers.
-    private static func introduce(_ caches: [UntypedCache], to connection: PeerConnection, isRelayed: Bool = false) {
+    private static func announce(_ caches: [UntypedCache], to connection: PeerConnection, isRelayed: Bool = false) {
         // Observers store no values, so they have nothing to host.
         guard connection.role == .peer else { return }
         let known = caches.filter { $0.scheme == nil && $0.failure == nil }.map { WireCache($0, isRelayed: isRelayed) }
-        for batch in known.slices(of: WireCaches.countMax) { connection.post(Message(.introduce, body: WireCaches.bytes(batch))) }
+        for batch in known.slices(of: WireCaches.countMax) { connection.post(Message(.announceCaches, body: WireCaches.bytes(batch))) }
     }
 
-    static func introduce(_ cache: UntypedCache, isRelayed: Bool = false) {
-        for connection in cache.cluster.directory.all() { introduce([cache], to: connection, isRelayed: isRelayed) }
+    static func announce(_ cache: UntypedCache, isRelayed: Bool = false) {
+        for connection in cache.cluster.directory.all() { announce([cache], to: connection, isRelayed: isRelayed) }
     }
 
     /// Registers a cache that another peer has announced, and returns it if it is new to this peer.
@@ -35,10 +35,10 @@ struct CacheHosting: Plugin {
         return known == nil && hosted?.failure == nil ? hosted : nil
     }
 
-    func handle(_ event: PluginEvent) { if case .connectionOpened(let connection) = event { Self.introduce(caches.all, to: connection) } }
+    func handle(_ event: PluginEvent) { if case .connectionOpened(let connection) = event { Self.announce(caches.all, to: connection) } }
 
-    func answer(_ message: IncomingMessage) -> Bool {
-        guard case .introduce = message.request else { return false }
+    func handleRequest(_ message: IncomingMessage) -> Bool {
+        guard case .announceCaches = message.request else { return false }
         let announced = try? WireCaches.read(message.body)
         for cache in announced ?? [] {
             let hosted = host(cache)
@@ -48,9 +48,9 @@ struct CacheHosting: Plugin {
             {
                 links.add(known.name, replaces: replaced)
             }
-            if let hosted, message.reply.connection.role == .observer { Self.introduce(hosted, isRelayed: true) }
+            if let hosted, message.reply.connection.role == .observer { Self.announce(hosted, isRelayed: true) }
         }
-        message.reply.send(announced == nil ? .refused(.malformed) : .ok)
+        message.reply.send(announced == nil ? .rejected(.malformed) : .ok)
         return true
     }
 }
@@ -60,7 +60,7 @@ extension WireCache {
         let options = cache.options, replaces = cache.types.isHosted ? cache.links.nameReplaced(by: cache.name) : options.replaces
         self.init(
             name: cache.nameBytes, type: cache.typeFingerprint, copies: options.copies, ackedBy: options.ackedBy,
-            nearMilliseconds: UInt64(options.nearLife.millisecondsRoundedUp),
+            nearMilliseconds: UInt64(options.effectiveNearFor.millisecondsRoundedUp),
             staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp),
             isVersioned: cache.types.isVersioned, isRelayed: isRelayed || cache.types.isHosted,
             replaces: Array((replaces ?? "").utf8))

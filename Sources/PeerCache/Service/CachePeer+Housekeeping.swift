@@ -3,18 +3,18 @@ internal import PeerCacheEngine
 /// The periodic work of a running peer.
 extension CachePeer {
     /// Ticks ten times a second until the task is cancelled.
-    func keepHouse() async {
+    func runHousekeeping() async {
         var rounds = 0, suspended = cluster.clock.suspendedNanoseconds
         while !Task.isCancelled {
             _ = cluster.clock.noteSuspension()
             if cluster.clock.suspendedNanoseconds != suspended {
                 let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds), duration = suspended - before
-                engine.coherence.near.suspect(Slot.all)  // The near cache's clock did not advance during the suspension.
+                engine.coherence.near.markPossiblyStale(Slot.all)  // The near cache's clock did not advance during the suspension.
                 engine.replicator.lease.update { $0.discardRenewals(suspendedFor: duration, now: $1) }
             }
             engine.tick()
             if rounds % 10 == 0 { report() }
-            if rounds % 100 == 0 { metrics.note(figures) }
+            if rounds % 100 == 0 { metrics.recordSample(statistics) }
             if rounds % 6_000 == 5_999 { logAdvice() }
             if rounds == 100 { warnIfAlone() }
             rounds += 1
@@ -26,7 +26,7 @@ extension CachePeer {
     /// Reports the metrics, and warns about refused loads at most once per minute.
     private func report() {
         metrics.loops.probe(eventLoopGroup)
-        metrics.reporter?.report(figures)
+        metrics.reporter?.report(statistics)
         for (index, cache) in engine.caches.all.enumerated() {
             let count = cache.counters.value(.loadsRefused), now = ClusterClock.monotonicNanoseconds
             let refused: UInt64? = refusedLoads.withLock { state in

@@ -9,7 +9,7 @@ extension CachePeer {
         var index = CacheIndex(0), problem: PeerCacheError?
         if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
             // This runs outside the registry's lock, because it may evict entries. Concurrent calls get the same index.
-            do throws(PeerCacheError) { index = try place(name, options, types) } catch { problem = error }
+            do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { problem = error }
         }
         // On a peer without a network, a primary-backup cache gives the guarantees of a strict one.
         let votes = problem == nil && !cluster.life.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
@@ -39,7 +39,7 @@ extension CachePeer {
         }
         if !types.isHosted {
             engine.updater.cachesChanged(isStrict: cache.scheme != nil)
-            CacheHosting.introduce(cache)
+            CacheHosting.announce(cache)
         } else if !isPlaced(cache) {
             // A hosted cache is registered on an event loop, which must not wait for a placement.
             cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: false) }
@@ -54,7 +54,7 @@ extension CachePeer {
     }
 
     /// Validates the options, registers the cache in the store, and returns its index there.
-    private func place(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
+    private func registerInStore(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
         try options.validate(cache: name)
         if let scheme = options.scheme, !cluster.life.isAlone { try check(scheme, cache: name) }
         guard options.tier != true || configuration.tier != nil else {
@@ -71,7 +71,7 @@ extension CachePeer {
             let index = try engine.store.register(name)
             engine.store.setWatermarkIsolated(options.scheme == nil, index)
             if types.isVersioned { engine.store.setVersioned(index) }
-            if options.afterlife > 0 { engine.store.setAfterlife(index, ticks: options.afterlife) }
+            if options.staleWindowTicks > 0 { engine.store.setStaleWindow(index, ticks: options.staleWindowTicks) }
             if let memoryMax = options.memoryMax { try engine.store.setQuota(index, memoryMax.bytes) }
             return index
         } catch { throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))") }

@@ -90,7 +90,7 @@ extension CachePeerConfiguration {
             record.zone = identity.zone
             record.region = identity.region
             record.weight = UInt16(identity.weight)
-            record.versionHigh = versionHigh
+            record.versionHigh = maxProtocolVersion
             var transport = TransportConfiguration(
                 handshake: handshake,
                 settings: SettingsFingerprint(hashKey: hashKey.fingerprint),
@@ -99,14 +99,14 @@ extension CachePeerConfiguration {
                 transport.tls = try MutualTLS(
                     CertificateFiles(certificate: certificate, key: key, roots: roots, names: names), logger: logger)
             }
-            transport.morePorts = morePorts
+            transport.morePorts = fallbackPortCount
             transport.advertisedHost = advertise?.host
             transport.advertisedPort = advertise.flatMap { $0.port == 0 ? nil : UInt16($0.port) }
             transport.discovery = source
             transport.otherRegions = foreignRegions ?? Set(otherRegions.keys)
             transport.gossip = GossipConfiguration(profile: failureDetection.profile)
             transport.gossip.isObserver = role == .observer
-            transport.gossip.isListed = discovery.isName && role == .peer
+            transport.gossip.expectsOwnAddressInDiscovery = discovery.isDNS && role == .peer
             transport.observersMax = limits.observersMax
             // A call needs a connection to the key's owner, which can be any peer, so keep a full mesh up to the largest tested cluster.
             transport.gossip.fullMeshMax = 1_000
@@ -160,7 +160,7 @@ extension CachePeerConfiguration {
 
 extension CachePeerConfiguration.Discovery {
     /// Whether discovery uses one DNS name, which is expected to list the address of every peer.
-    fileprivate var isName: Bool {
+    fileprivate var isDNS: Bool {
         switch kind {
         case .dns, .services: true
         case .none, .peers, .custom: false

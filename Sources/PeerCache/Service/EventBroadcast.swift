@@ -33,10 +33,10 @@ final class EventBroadcast: Sendable {
     /// - Parameter members: Returns the members that are present after the event. It is called, with no lock held, if a buffer is full.
     func send(_ event: PeerEvent, members: () -> [PeerEvent.Member]) {
         if let name = EventName(event) { counts.add(name) }
-        let slow = subscribers.filter { !$0.take(event) }
+        let slow = subscribers.filter { !$0.offer(event) }
         if slow.isEmpty { return }
         let snapshot = PeerEvent.snapshot(members())
-        for subscriber in slow { subscriber.startOver(with: [snapshot, event]) }
+        for subscriber in slow { subscriber.replaceBuffer(with: [snapshot, event]) }
     }
 
     func finish() {
@@ -51,7 +51,7 @@ final class EventBroadcast: Sendable {
 
 /// Buffers the undelivered events of one stream.
 private final class Subscriber: Sendable {
-    private static let buffered = 1024
+    private static let bufferCapacity = 1024
 
     private struct State {
         /// The buffered events, oldest first. The events before index `first` have already been delivered.
@@ -66,11 +66,11 @@ private final class Subscriber: Sendable {
     var isFinished: Bool { state.withLock { $0.isFinished } }
 
     /// Delivers or buffers an event. Returns false if the buffer is full.
-    func take(_ event: PeerEvent) -> Bool {
+    func offer(_ event: PeerEvent) -> Bool {
         let (isAccepted, reader): (Bool, UnsafeContinuation<PeerEvent?, Never>?) = state.withLock { state in
             if state.isFinished { return (true, nil) }
             if !state.readers.isEmpty { return (true, state.readers.removeFirst()) }
-            guard state.events.count - state.first < Self.buffered else { return (false, nil) }
+            guard state.events.count - state.first < Self.bufferCapacity else { return (false, nil) }
             state.events.append(event)
             return (true, nil)
         }
@@ -79,7 +79,7 @@ private final class Subscriber: Sendable {
     }
 
     /// Replaces the buffered events. If a reader has caught up in the meantime and is waiting, it receives the first new event.
-    func startOver(with events: [PeerEvent]) {
+    func replaceBuffer(with events: [PeerEvent]) {
         let reader: UnsafeContinuation<PeerEvent?, Never>? = state.withLock { state in
             (state.events, state.first) = (events, state.readers.isEmpty ? 0 : 1)
             return state.readers.isEmpty ? nil : state.readers.removeFirst()

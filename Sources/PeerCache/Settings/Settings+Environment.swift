@@ -38,8 +38,8 @@ extension Settings {
             guard let text = rawText(name, isSecret: true), text.contains("\r\n") || text.contains("\r"),
                 text.split(whereSeparator: \.isNewline).dropFirst().contains(where: { $0.prefixMatch(of: /\s*[A-Z]+_\w+\s*=/) != nil })
             else { continue }
-            throw Self.problem(
-                "\(spelled(name)) contains further variables, because its file has Windows line endings (CRLF); save the file with LF")
+            throw Self.configurationError(
+                "\(displayName(name)) contains further variables, because its file has Windows line endings (CRLF); save the file with LF")
         }
     }
 

@@ -27,7 +27,9 @@ extension Settings {
                     : secret.contains(where: \.isNewline) ? "has several lines" : "has white space in it"
             default: nil
             }
-        if let defect { throw Self.problem("\(origin) \(defect); it needs 16 bytes or more without white space: openssl rand -hex 32") }
+        if let defect {
+            throw Self.configurationError("\(origin) \(defect); it needs 16 bytes or more without white space: openssl rand -hex 32")
+        }
         warnOfArtifacts(in: [byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)], at: origin)
         return secret
     }
@@ -45,13 +47,14 @@ extension Settings {
             // The value may be the secret itself, given by mistake, so it is shown only if it looks like a path.
             let isPath = ["/", "./", "../", "~/"].contains { path.hasPrefix($0) } && !path.contains { "+=".contains($0) }
             throw isPath
-                ? wrong(file, advice)
-                : Self.problem("\(spelled(file)) names a file, but \(advice). To give the value itself, use \(Self.variable(name))")
+                ? invalidValueError(file, advice)
+                : Self.configurationError(
+                    "\(displayName(file)) names a file, but \(advice). To give the value itself, use \(Self.variable(name))")
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {
-            throw wrong(file, "the file is not UTF-8 or UTF-16 text; use openssl rand -hex 32")
+            throw invalidValueError(file, "the file is not UTF-8 or UTF-16 text; use openssl rand -hex 32")
         }
-        return (text, "\(spelled(file)) is \"\(path)\": the file")
+        return (text, "\(displayName(file)) is \"\(path)\": the file")
     }
 }
 #endif

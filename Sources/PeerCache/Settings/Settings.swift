@@ -50,7 +50,7 @@ package struct Settings: Sendable {
     /// split a cluster whose running peers all have the same stray characters.
     func identifier(_ name: String) -> String? {
         guard let text = rawText(name) else { return nil }
-        warnOfArtifacts(in: [text], at: spelled(name))
+        warnOfArtifacts(in: [text], at: displayName(name))
         return text
     }
 
@@ -58,7 +58,7 @@ package struct Settings: Sendable {
     package func identifiers(_ name: String) -> [String] {
         let text = SettingText.trimmingWhitespace(rawText(name) ?? "")
         let items = text.split(separator: ",").map(SettingText.trimmingWhitespace)
-        warnOfArtifacts(in: [text] + items, at: spelled(name))
+        warnOfArtifacts(in: [text] + items, at: displayName(name))
         return items
     }
 
@@ -75,7 +75,9 @@ package struct Settings: Sendable {
 
     package func number(_ name: String, _ range: ClosedRange<Int>) throws(PeerCacheError) -> Int? {
         guard let text = text(name) else { return nil }
-        guard let number = Int(text), range.contains(number) else { throw wrong(name, "write \(range.lowerBound)...\(range.upperBound)") }
+        guard let number = Int(text), range.contains(number) else {
+            throw invalidValueError(name, "write \(range.lowerBound)...\(range.upperBound)")
+        }
         return number
     }
 
@@ -83,7 +85,7 @@ package struct Settings: Sendable {
         switch text(name)?.lowercased() {
         case "true", "yes", "on", "1": return true
         case nil, "false", "no", "off", "0": return false
-        default: throw wrong(name, "write true or false")
+        default: throw invalidValueError(name, "write true or false")
         }
     }
 
@@ -92,16 +94,16 @@ package struct Settings: Sendable {
         guard let text = text(name) else { return nil }
         let advice = "write an amount with its unit, for example 128MB or 2GB"
         // "1,024MB" and "1,5GB" mean different things in different countries.
-        guard !text.contains(",") else { throw wrong(name, "a comma is ambiguous; write 1.5GB or 1024MB, for example") }
+        guard !text.contains(",") else { throw invalidValueError(name, "a comma is ambiguous; write 1.5GB or 1024MB, for example") }
         guard let match = text.uppercased().wholeMatch(of: /([0-9.]+(?:E\+?[0-9]+)?)\s*(?:([KMGT])I?)?(B?)/), let count = Double(match.1)
-        else { throw wrong(name, advice) }
+        else { throw invalidValueError(name, advice) }
         let shift = ["K": 10, "M": 20, "G": 30, "T": 40][match.2 ?? ""] ?? 0
         // A small number without a unit was probably meant as megabytes.
         guard match.2 != nil || !match.3.isEmpty || count >= 1024 else {
-            throw wrong(name, "\(advice). A number without a unit counts as bytes")
+            throw invalidValueError(name, "\(advice). A number without a unit counts as bytes")
         }
         guard let bytes = Int(exactly: (count * Double(1 << shift)).rounded(.down)) else {
-            throw wrong(name, "the amount is too large; write 128MB or 2GB, for example")
+            throw invalidValueError(name, "the amount is too large; write 128MB or 2GB, for example")
         }
         return bytes
     }
@@ -117,7 +119,9 @@ package struct Settings: Sendable {
     func endpoint(
         _ text: String, of name: String, ports: ClosedRange<Int> = 1...65_535, advice: String
     ) throws(PeerCacheError) -> CachePeerConfiguration.Endpoint {
-        func addressError(_ cause: String) -> PeerCacheError { wrong(name, "\(advice). The address \(Self.quoted(text)) \(cause)") }
+        func addressError(_ cause: String) -> PeerCacheError {
+            invalidValueError(name, "\(advice). The address \(Self.quoted(text)) \(cause)")
+        }
         guard !text.contains("/"), !text.contains("@") else {
             throw addressError("is a URL; leave out the scheme, user, password and path")
         }
@@ -145,12 +149,12 @@ package struct Settings: Sendable {
 
     // MARK: Messages
 
-    package static func problem(_ message: String) -> PeerCacheError { PeerCacheError(.invalidConfiguration, message) }
+    package static func configurationError(_ message: String) -> PeerCacheError { PeerCacheError(.invalidConfiguration, message) }
 
-    package func wrong(_ name: String, _ advice: String) -> PeerCacheError {
+    package func invalidValueError(_ name: String, _ advice: String) -> PeerCacheError {
         let text = text(name) ?? "", artifacts = SettingText.artifacts(in: text)
         let hint = artifacts.isEmpty ? "" : ". The value contains \(artifacts.joined(separator: " and "))"
-        return Self.problem("\(spelled(name)) is \(Self.quoted(text)): \(advice)\(hint)")
+        return Self.configurationError("\(displayName(name)) is \(Self.quoted(text)): \(advice)\(hint)")
     }
 
     /// Quotes a value for a message, unless it may be a URL with credentials.
@@ -159,7 +163,7 @@ package struct Settings: Sendable {
     }
 
     /// Names a setting for messages, as `--secret-file (PEERCACHE_SECRET_FILE)`, or with `peercache.secretFile` if there are no options.
-    package func spelled(_ name: String) -> String {
+    package func displayName(_ name: String) -> String {
         "\(options == nil ? "peercache.\(name)" : Self.option(name)) (\(Self.variable(name)))"
     }
 

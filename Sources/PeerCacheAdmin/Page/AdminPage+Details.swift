@@ -12,9 +12,9 @@ extension AdminPage {
             ("ID", "<code>\(member.id)</code>"),
         ]
         if !member.zone.isEmpty { facts.append(("Zone", .name(member.zone))) }
-        if let seconds = member.seconds { facts.append(("Started", "\(Figures.span(seconds: seconds)) ago")) }
-        facts.append(("Owns", "\(Figures.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
-        guard let peerStatus = member.told else {
+        if let seconds = member.seconds { facts.append(("Started", "\(NumberFormat.span(seconds: seconds)) ago")) }
+        facts.append(("Owns", "\(NumberFormat.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
+        guard let peerStatus = member.reported else {
             return (
                 member.title, "\(section(.name(member.title), facts))<section><p class=\"soft\">This peer is not responding.</p></section>"
             )
@@ -24,31 +24,31 @@ extension AdminPage {
             ("with an out-of-sync replica", peerStatus.dirty),
             ("for which this peer is not voting", peerStatus.silent),
         ]
-        .filter { $0.1 > 0 }.map { "\(Figures.count($0.1)) slots \($0.0)" }
+        .filter { $0.1 > 0 }.map { "\(NumberFormat.count($0.1)) slots \($0.0)" }
         let work: [(String, HTML)?] = [
             ("Ready", peerStatus.reasons.isEmpty ? "yes" : "no: \(peerStatus.reasons.joined(separator: "; "))"),
             ("Rebalancing", "\(pendingSlots.isEmpty ? "no" : pendingSlots.joined(separator: ", "))"),
             (
                 "Store",
-                "\(Figures.bytes(peerStatus.storeBytes)) of \(Figures.bytes(peerStatus.storeLimit)), \(Figures.count(peerStatus.entries)) entries"
+                "\(NumberFormat.bytes(peerStatus.storeBytes)) of \(NumberFormat.bytes(peerStatus.storeLimit)), \(NumberFormat.count(peerStatus.entries)) entries"
             ),
-            ("Evictions", "\(Figures.perSecond(peerStatus.evictions, peerStatus.window))"),
-            ("Near-cache entries", "\(Figures.count(peerStatus.nearEntries))"),
+            ("Evictions", "\(NumberFormat.perSecond(peerStatus.evictions, peerStatus.window))"),
+            ("Near-cache entries", "\(NumberFormat.count(peerStatus.nearEntries))"),
             ("Connections", "\(peerStatus.connections)\(encryption(peerStatus))"),
             peerStatus.redisClients.map {
-                ("Redis clients", "\($0.clients) of \($0.clientsMax), \(Figures.count($0.commandsPerSecond)) commands/s")
+                ("Redis clients", "\($0.clients) of \($0.clientsMax), \(NumberFormat.count($0.commandsPerSecond)) commands/s")
             },
             peerStatus.caches.contains { $0.hasLoader != false } ? ("Loaders", "\(peerStatus.loadersRunning) running") : nil,
             (
                 "Event loops",
-                "\(peerStatus.loopDelay.map { "p99 delay below " + Figures.duration(nanoseconds: $0 * 1_000_000) } ?? "–")"
+                "\(peerStatus.loopDelay.map { "p99 delay below " + NumberFormat.duration(nanoseconds: $0 * 1_000_000) } ?? "–")"
             ),
             ("Process", "\(process(peerStatus))"),
-            ("Member list", "<code>\(peerStatus.digest)</code>, unchanged for \(Figures.span(seconds: peerStatus.digestSeconds))"),
+            ("Member list", "<code>\(peerStatus.digest)</code>, unchanged for \(NumberFormat.span(seconds: peerStatus.digestSeconds))"),
         ]
         let regions: [(String, HTML)] = (peerStatus.regions ?? []).map { region in
             let state = region.isReached ? "up to date" : "unreachable"
-            let delayText = "invalidations delayed by \(Figures.span(seconds: Int(region.behindMilliseconds / 1_000)))"
+            let delayText = "invalidations delayed by \(NumberFormat.span(seconds: Int(region.behindMilliseconds / 1_000)))"
             return (
                 "Region \(region.name)",
                 .name(region.behindMilliseconds < 1_000 ? state : region.isReached ? delayText : "\(state), \(delayText)")
@@ -76,8 +76,8 @@ extension AdminPage {
 
     private func process(_ peerStatus: PeerStatus) -> String {
         [
-            peerStatus.processor.map { Figures.percent($0, of: 1) + " of a core" },
-            peerStatus.residentBytes.map { Figures.bytes($0) + " resident" },
+            peerStatus.processor.map { NumberFormat.percent($0, of: 1) + " of a core" },
+            peerStatus.residentBytes.map { NumberFormat.bytes($0) + " resident" },
         ]
         .compactMap { $0 }.joined(separator: ", ")
     }
@@ -91,32 +91,32 @@ extension AdminPage {
     func cache(name: String) -> (title: String, HTML)? {
         guard let cache = caches.first(where: { $0.name == name }) else { return nil }
         let rows = status.members.compactMap { member -> (Double, HTML)? in
-            guard let peerStatus = member.told, let own = peerStatus.caches.first(where: { $0.name == name }) else { return nil }
-            var sum = CacheSum(name: name, isStrict: own.isStrict, copies: own.copies)
+            guard let peerStatus = member.reported, let own = peerStatus.caches.first(where: { $0.name == name }) else { return nil }
+            var sum = CacheTotals(name: name, isStrict: own.isStrict, copies: own.copies)
             sum.add(own, window: max(1, peerStatus.window))
             return (
                 sum.readCount,
                 """
-                <tr><td><a href="/peers/\(member.id)">\(HTML.name(member.title))</a></td><td>\(Figures.count(sum.readCount))/s</td>
-                <td>\(HTML.sources(sum))<span class="share">\(Figures.percent(sum.near + sum.own + sum.peer, of: sum.readCount))</span></td>
-                \(cache.hasLoader ? "<td>\(Figures.count(sum.loads))/s</td>" : HTML.none)<td>\(Figures.count(sum.evictions))/s</td>
-                <td>\(Figures.duration(nanoseconds: sum.reads.quantile(0.99, .calls)))</td><td>\(Figures.count(sum.entries))</td>
-                <td>\(Figures.bytes(sum.bytes))</td></tr>
+                <tr><td><a href="/peers/\(member.id)">\(HTML.name(member.title))</a></td><td>\(NumberFormat.count(sum.readCount))/s</td>
+                <td>\(HTML.sources(sum))<span class="share">\(NumberFormat.percent(sum.near + sum.own + sum.peer, of: sum.readCount))</span></td>
+                \(cache.hasLoader ? "<td>\(NumberFormat.count(sum.loads))/s</td>" : HTML.none)<td>\(NumberFormat.count(sum.evictions))/s</td>
+                <td>\(NumberFormat.duration(nanoseconds: sum.reads.quantile(0.99, .calls)))</td><td>\(NumberFormat.count(sum.entries))</td>
+                <td>\(NumberFormat.bytes(sum.bytes))</td></tr>
                 """
             )
         }
         let keys = status.hotKeys.filter { $0.cache == name }.prefix(20)
         let loads: HTML =
-            "<dt>Loads</dt><dd>\(Figures.count(cache.loads))/s, \(Figures.percent(cache.loadErrors, of: cache.loads)) of them failed</dd>"
+            "<dt>Loads</dt><dd>\(NumberFormat.count(cache.loads))/s, \(NumberFormat.percent(cache.loadErrors, of: cache.loads)) of them failed</dd>"
         let readTimes = distribution("Reads that miss the near cache", cache.reads, .calls)
         return (
             name,
             """
             <section><h2>\(HTML.name(name)) <small>\(cache.copies == 1 ? "1 copy" : "\(cache.copies) copies")\(cache.isStrict ? ", strict" : "")</small></h2>
-            <dl><dt>Reads</dt><dd>\(Figures.count(cache.readCount))/s, \(Figures.percent(cache.hits, of: cache.readCount)) hits</dd>
-            \(cache.hasLoader ? loads : .none)<dt>Writes</dt><dd>\(Figures.count(cache.writes))/s</dd>
-            <dt>Evictions</dt><dd>\(Figures.count(cache.evictions))/s</dd>
-            <dt>Size</dt><dd>\(Figures.count(cache.entries)) entries, \(Figures.bytes(cache.bytes)), including replicas</dd></dl></section>
+            <dl><dt>Reads</dt><dd>\(NumberFormat.count(cache.readCount))/s, \(NumberFormat.percent(cache.hits, of: cache.readCount)) hits</dd>
+            \(cache.hasLoader ? loads : .none)<dt>Writes</dt><dd>\(NumberFormat.count(cache.writes))/s</dd>
+            <dt>Evictions</dt><dd>\(NumberFormat.count(cache.evictions))/s</dd>
+            <dt>Size</dt><dd>\(NumberFormat.count(cache.entries)) entries, \(NumberFormat.bytes(cache.bytes)), including replicas</dd></dl></section>
             \(cache.hasLoader ? "<div class=\"columns\">\(readTimes)\(distribution("Loader calls", cache.loaders, .loads))</div>" : readTimes)
             <section><h2>By peer</h2><div class="scroll"><table><thead><tr><th>Peer</th><th>Reads</th><th>Served from cache</th>
             \(cache.hasLoader ? "<th>Loads</th>" : HTML.none)<th>Evictions</th><th>p99</th>
@@ -135,10 +135,10 @@ extension AdminPage {
         let rows = counts[...last].enumerated().map { index, count -> HTML in
             let bound =
                 index < buckets.nanoseconds.count
-                ? "up to " + Figures.duration(nanoseconds: Double(buckets.nanoseconds[index])) : "longer"
+                ? "up to " + NumberFormat.duration(nanoseconds: Double(buckets.nanoseconds[index])) : "longer"
             return """
                 <tr><td class="soft">\(bound)</td><td>\(HTML.bar(Double(count) / Double(maxCount), warns: false))\
-                <span class="share">\(count == 0 ? "0 %" : Figures.percent(Double(count), of: Double(total)))</span></td></tr>
+                <span class="share">\(count == 0 ? "0 %" : NumberFormat.percent(Double(count), of: Double(total)))</span></td></tr>
                 """
         }
         return "<section><h2>\(title)</h2><table><tbody>\(rows)</tbody></table></section>"

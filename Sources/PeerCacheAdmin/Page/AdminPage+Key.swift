@@ -8,7 +8,7 @@ internal import Foundation
 #endif
 
 /// The cache, key format and key that a user entered in the lookup form.
-struct TypedKey: Sendable, Hashable {
+struct KeyLookupForm: Sendable, Hashable {
     enum Form: String, CaseIterable, Sendable {
         case text = "Text"
         case integer = "Integer"
@@ -41,14 +41,16 @@ struct TypedKey: Sendable, Hashable {
 
 extension AdminPage {
     /// Renders the lookup form, followed by the result of the submitted lookup if there is one.
-    func key(_ input: TypedKey, caches names: [String], _ answer: Result<KeyReport, KeyProblem>?) -> HTML {
+    func key(_ input: KeyLookupForm, caches names: [String], _ answer: Result<KeyReport, KeyLookupError>?) -> HTML {
         let options = names.map { "<option\($0 == input.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
-        let forms = TypedKey.Form.allCases.map { "<option\($0 == input.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML }
+        let forms = KeyLookupForm.Form.allCases.map {
+            "<option\($0 == input.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML
+        }
         let result: HTML =
             switch answer {
             case nil: .none
             case .success(let report): explanation(report, input)
-            case .failure(let problem): .finding(.wrong("Lookup failed", "", toDo: problem.message))
+            case .failure(let problem): .finding(.wrong("Lookup failed", "", remedy: problem.message))
             }
         return """
             <section><h2>Find a key <small>shows its owner and age, but not its value; no loader runs</small></h2>
@@ -59,7 +61,7 @@ extension AdminPage {
             """
     }
 
-    private func explanation(_ report: KeyReport, _ input: TypedKey) -> HTML {
+    private func explanation(_ report: KeyReport, _ input: KeyLookupForm) -> HTML {
         func peer(_ id: String) -> HTML {
             let title = status.members.first { $0.id == id }?.title ?? id
             return "<a href=\"/peers/\(id)\">\(HTML.name(title))</a>\(id == status.me ? " (this peer)" : HTML.none)"
@@ -71,17 +73,17 @@ extension AdminPage {
             report.answeredBy == report.owner
             ? .none : report.answeredBy.map { "; the owner is not responding, so \(peer($0)) answered" } ?? "; no replica responded"
         var facts: [(String, HTML)] = [
-            ("Value", report.isHeld ? "cached\(responderNote)" : "not cached\(responderNote)"),
+            ("Value", report.isStored ? "cached\(responderNote)" : "not cached\(responderNote)"),
             ("Owner", report.owner.map(peer) ?? "none, because no peer owns any slots"),
             ("Other replicas", report.replicas.count > 1 ? joined(report.replicas.dropFirst()) : "none"),
         ]
-        if let event = report.lastEvent { facts.append((report.isHeld ? "Written" : "Miss reason", words(event, peer))) }
-        if report.isHeld {
-            facts.append(("Expires", "\(report.ttlLeftMilliseconds.map { "in " + Figures.span(seconds: Int($0 / 1000)) } ?? "never")"))
+        if let event = report.lastEvent { facts.append((report.isStored ? "Written" : "Miss reason", displayText(event, peer))) }
+        if report.isStored {
+            facts.append(("Expires", "\(report.ttlLeftMilliseconds.map { "in " + NumberFormat.span(seconds: Int($0 / 1000)) } ?? "never")"))
             facts.append(("Stamp", "<code>\(report.stamp ?? "")</code>"))
         }
         facts.append(("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process"))
-        if let last = report.lastRead { facts.append(("Last read here", "\(last.words)")) }
+        if let last = report.lastRead { facts.append(("Last read here", "\(last.displayText)")) }
         facts.append(("Slot", "\(report.slot) of \(Slot.count)"))
         return """
             <section><h2><code>\(HTML.name(input.key.isEmpty ? "The key" : input.key))</code> <small>in \(HTML.name(input.cache))</small></h2>
@@ -91,7 +93,7 @@ extension AdminPage {
 }
 
 extension AdminPage {
-    private func words(_ event: KeyReport.Event, _ peer: (String) -> HTML) -> HTML {
+    private func displayText(_ event: KeyReport.Event, _ peer: (String) -> HTML) -> HTML {
         let reason: HTML =
             switch event.loss {
             case nil: .none
@@ -105,14 +107,14 @@ extension AdminPage {
             }
         let age: HTML =
             event.millisecondsAgo.map {
-                "\(event.loss == nil ? "" : ", ")\(Figures.duration(nanoseconds: Double(max(0, $0)) * 1_000_000)) ago"
+                "\(event.loss == nil ? "" : ", ")\(NumberFormat.duration(nanoseconds: Double(max(0, $0)) * 1_000_000)) ago"
             } ?? .none
         return reason + age + (event.peer.map { " via \(peer($0))" } ?? .none)
     }
 }
 
 extension ValueSource {
-    fileprivate var words: String {
+    fileprivate var displayText: String {
         switch self {
         case .near: "served from the near cache"
         case .own: "served from the local store"

@@ -11,12 +11,12 @@ extension AdminPage {
         let rows = busiest.sorted { NaturalOrder($0.title) < NaturalOrder($1.title) }.map { id, title, figures -> HTML in
             """
             <tr><td>\(id.map { "<a href=\"/peers/\($0)\">\(HTML.name(title))</a>" as HTML } ?? .name(title))</td>
-            <td>\(figures.clients) <span class="soft">of \(figures.clientsMax)</span></td><td>\(Figures.count(figures.commandsPerSecond))/s</td>
-            <td\(figures.refusedConnections > 0 ? " class=\"wrong\"" : HTML.none)>\(Figures.count(figures.refusedConnections))</td></tr>
+            <td>\(figures.clients) <span class="soft">of \(figures.clientsMax)</span></td><td>\(NumberFormat.count(figures.commandsPerSecond))/s</td>
+            <td\(figures.refusedConnections > 0 ? " class=\"wrong\"" : HTML.none)>\(NumberFormat.count(figures.refusedConnections))</td></tr>
             """
         }
         return """
-            <section><h2>Redis clients <small>\(Figures.count(clients)) connected, \(Figures.count(commands)) commands/s\(note)</small></h2>
+            <section><h2>Redis clients <small>\(NumberFormat.count(clients)) connected, \(NumberFormat.count(commands)) commands/s\(note)</small></h2>
             <div class="scroll"><table><thead><tr><th>Peer</th><th>Connections</th><th>Commands</th><th>Refused</th></tr></thead>
             <tbody>\(rows)</tbody></table></div></section>
             """
@@ -29,7 +29,7 @@ extension ClusterStatus {
         var ports: [(id: String?, title: String, figures: PeerStatus.RedisClients)] = []
         if let figures = observerRedisClients { ports.append((nil, "This proxy", figures)) }
         for member in members {
-            if let figures = member.told?.redisClients { ports.append((member.id, member.title, figures)) }
+            if let figures = member.reported?.redisClients { ports.append((member.id, member.title, figures)) }
         }
         return ports
     }

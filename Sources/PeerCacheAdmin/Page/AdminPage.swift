@@ -1,10 +1,10 @@
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// Renders the admin pages for ``AdminSite``. The output depends only on the ``ClusterStatus`` and `now`, and no clock is read.
+/// Renders the admin pages for ``AdminRouter``. The output depends only on the ``ClusterStatus`` and `now`, and no clock is read.
 struct AdminPage: Sendable {
     let status: ClusterStatus
-    let caches: [CacheSum]
+    let caches: [CacheTotals]
     /// The formatted time of day that the page header shows.
     let now: String
 
@@ -51,38 +51,38 @@ struct AdminPage: Sendable {
     }
 
     private var tiles: HTML {
-        let all = ClusterStatus.all(caches), reports = status.told
+        let all = ClusterStatus.all(caches), reports = status.reported
         let fullest = reports.max { $0.fill < $1.fill }
         let used = reports.reduce(0) { $0 + $1.storeBytes }
-        let failed = all.loadErrors > 0 ? ", \(Figures.percent(all.loadErrors, of: all.loads)) of them failed" : ""
-        let misses = all.hasLoader ? "\(Figures.count(all.loads)) loads/s\(failed)" : "\(Figures.count(all.misses)) misses/s"
+        let failed = all.loadErrors > 0 ? ", \(NumberFormat.percent(all.loadErrors, of: all.loads)) of them failed" : ""
+        let misses = all.hasLoader ? "\(NumberFormat.count(all.loads)) loads/s\(failed)" : "\(NumberFormat.count(all.misses)) misses/s"
         let loadTime: HTML =
             all.hasLoader
-            ? "<span class=\"note\">loaders: median \(Figures.duration(nanoseconds: all.loaders.quantile(0.5, .loads)))</span>" : .none
+            ? "<span class=\"note\">loaders: median \(NumberFormat.duration(nanoseconds: all.loaders.quantile(0.5, .loads)))</span>" : .none
         let evictions = reports.reduce(0) { $0 + Double($1.evictions) / max(1, $1.window) }
         return """
             <div class="tiles">
-            <div class="tile"><span class="label">Reads</span><span class="value">\(Figures.count(all.readCount))<small> /s</small></span>
+            <div class="tile"><span class="label">Reads</span><span class="value">\(NumberFormat.count(all.readCount))<small> /s</small></span>
             \(HTML.trend(status.trend(\.readTrend)))</div>
             <div class="tile"><span class="label">Hit ratio</span>
-            <span class="value">\(Figures.percent(all.hits, of: all.readCount))</span>
+            <span class="value">\(NumberFormat.percent(all.hits, of: all.readCount))</span>
             <span class="note">\(misses)</span>\(HTML.sources(all))</div>
             <div class="tile"><span class="label">Read latency, p99</span>
-            <span class="value">\(Figures.duration(nanoseconds: all.reads.quantile(0.99, .calls)))</span>
-            <span class="note">excluding near hits; median \(Figures.duration(nanoseconds: all.reads.quantile(0.5, .calls)))</span>
+            <span class="value">\(NumberFormat.duration(nanoseconds: all.reads.quantile(0.99, .calls)))</span>
+            <span class="note">excluding near hits; median \(NumberFormat.duration(nanoseconds: all.reads.quantile(0.5, .calls)))</span>
             \(loadTime)</div>
             <div class="tile"><span class="label">Fullest store</span>
-            <span class="value">\(fullest.map { Figures.percent($0.fill, of: 1) } ?? "–")</span>
-            <span class="note">\(Figures.count(all.entries)) entries, \(Figures.bytes(used)) in total</span>
-            <span class="note">\(evictions > 0 ? "\(Figures.count(evictions)) evictions/s" : "no evictions")</span>\(outlook)\(HTML.bar(fullest?.fill ?? 0))</div>
+            <span class="value">\(fullest.map { NumberFormat.percent($0.fill, of: 1) } ?? "–")</span>
+            <span class="note">\(NumberFormat.count(all.entries)) entries, \(NumberFormat.bytes(used)) in total</span>
+            <span class="note">\(evictions > 0 ? "\(NumberFormat.count(evictions)) evictions/s" : "no evictions")</span>\(hitRatioEstimates)\(HTML.bar(fullest?.fill ?? 0))</div>
             </div>
             """
     }
 
     /// The estimated hit ratios with half and with double the memory.
-    private var outlook: HTML {
+    private var hitRatioEstimates: HTML {
         guard let ratios = status.hitRatios else { return .none }
-        func share(_ ratio: Double) -> String { Figures.percent(ratio, of: 1) }
+        func share(_ ratio: Double) -> String { NumberFormat.percent(ratio, of: 1) }
         return
             "<span class=\"note\">Hit ratio with half the memory: \(share(ratios.half)), now: \(share(ratios.now)), double: \(share(ratios.double))</span>"
     }
@@ -91,7 +91,7 @@ struct AdminPage: Sendable {
 
     private var peers: HTML {
         // List failed peers first and then sort by name, so that peers keep their positions between refreshes.
-        let shown = (status.lost + status.present).map { member in
+        let shown = (status.unreplacedDead + status.present).map { member in
             (member: member, place: (member.level == .wrong ? 0 : 1, NaturalOrder(member.title)))
         }.sorted { $0.place < $1.place }.map(\.member)
         let left = status.members.count { $0.status == .left }
@@ -103,9 +103,10 @@ struct AdminPage: Sendable {
     }
 
     private func peer(_ member: ClusterStatus.Member) -> HTML {
-        let peerStatus = member.told
+        let peerStatus = member.reported
         let reads =
-            peerStatus.map { peerStatus in Figures.perSecond(peerStatus.caches.reduce(0) { $0 + $1.readCount }, peerStatus.window) } ?? ""
+            peerStatus.map { peerStatus in NumberFormat.perSecond(peerStatus.caches.reduce(0) { $0 + $1.readCount }, peerStatus.window) }
+            ?? ""
         return """
             <a class="peer \("\(member.level)")" href="/peers/\(member.id)" title="\(member.title), \(member.address)">
             <span class="name">\(HTML.name(short(member.title)))</span>
@@ -135,13 +136,13 @@ struct AdminPage: Sendable {
                 """
         }
         // All peers have the same caches, but each reports only those that it reads most.
-        let count = status.told.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
+        let count = status.reported.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
         let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
         let more = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
         return "<section><h2>Caches <small>\(more)</small></h2>\(shown.isEmpty ? .none : table(of: shown))\(idleCaches)</section>"
     }
 
-    private func table(of caches: ArraySlice<CacheSum>) -> HTML {
+    private func table(of caches: ArraySlice<CacheTotals>) -> HTML {
         let showsLoads = caches.contains(where: \.hasLoader)
         return """
             <div class="scroll"><table><thead><tr><th>Cache</th><th>Reads</th><th>Hit ratio</th>\(showsLoads ? "<th>Loads</th>" : HTML.none)
@@ -153,17 +154,17 @@ struct AdminPage: Sendable {
             """
     }
 
-    private func row(_ cache: CacheSum, showsLoads: Bool) -> HTML {
-        let fails = cache.loadErrors > 0 ? " · \(Figures.percent(cache.loadErrors, of: cache.loads)) fail" : ""
-        let loads: HTML = "<td\(fails.isEmpty ? HTML.none : " class=\"wrong\"")>\(Figures.count(cache.loads))/s\(fails)</td>"
-        let loadTime: HTML = "<td class=\"wide\">\(Figures.duration(nanoseconds: cache.loaders.quantile(0.99, .loads)))</td>"
+    private func row(_ cache: CacheTotals, showsLoads: Bool) -> HTML {
+        let fails = cache.loadErrors > 0 ? " · \(NumberFormat.percent(cache.loadErrors, of: cache.loads)) fail" : ""
+        let loads: HTML = "<td\(fails.isEmpty ? HTML.none : " class=\"wrong\"")>\(NumberFormat.count(cache.loads))/s\(fails)</td>"
+        let loadTime: HTML = "<td class=\"wide\">\(NumberFormat.duration(nanoseconds: cache.loaders.quantile(0.99, .loads)))</td>"
         return """
-            <tr><td>\(link(to: cache))</td><td>\(Figures.count(cache.readCount))/s</td>
-            <td>\(HTML.sources(cache))<span class="share">\(Figures.percent(cache.hits, of: cache.readCount))</span></td>
-            \(showsLoads ? loads : .none)<td class="wide">\(Figures.count(cache.writes))/s</td><td>\(Figures.count(cache.evictions))/s</td>
-            <td class="wide">\(Figures.duration(nanoseconds: cache.reads.quantile(0.5, .calls)))</td>
-            <td>\(Figures.duration(nanoseconds: cache.reads.quantile(0.99, .calls)))</td>\(showsLoads ? loadTime : .none)
-            <td class="wide">\(Figures.count(cache.entries))</td><td>\(Figures.bytes(cache.bytes))</td></tr>
+            <tr><td>\(link(to: cache))</td><td>\(NumberFormat.count(cache.readCount))/s</td>
+            <td>\(HTML.sources(cache))<span class="share">\(NumberFormat.percent(cache.hits, of: cache.readCount))</span></td>
+            \(showsLoads ? loads : .none)<td class="wide">\(NumberFormat.count(cache.writes))/s</td><td>\(NumberFormat.count(cache.evictions))/s</td>
+            <td class="wide">\(NumberFormat.duration(nanoseconds: cache.reads.quantile(0.5, .calls)))</td>
+            <td>\(NumberFormat.duration(nanoseconds: cache.reads.quantile(0.99, .calls)))</td>\(showsLoads ? loadTime : .none)
+            <td class="wide">\(NumberFormat.count(cache.entries))</td><td>\(NumberFormat.bytes(cache.bytes))</td></tr>
             """
     }
 
@@ -176,7 +177,7 @@ struct AdminPage: Sendable {
         return "<p class=\"idle\">Empty and unused: \(links)\(rest)</p>"
     }
 
-    private func link(to cache: CacheSum) -> HTML { "<a href=\"/caches/\(HTML.path(cache.name))\">\(HTML.name(cache.name))</a>" }
+    private func link(to cache: CacheTotals) -> HTML { "<a href=\"/caches/\(HTML.path(cache.name))\">\(HTML.name(cache.name))</a>" }
 
     private var hotKeys: HTML { Self.hotKeys(Array(status.hotKeys.prefix(10)), "Most read keys") }
 
@@ -185,7 +186,7 @@ struct AdminPage: Sendable {
         let rows = keys.map { key -> HTML in
             """
             <tr><td><code>\(HTML.name(key.key))</code></td><td class="left soft">\(HTML.name(key.cache))</td>
-            <td>\(HTML.bar(key.share / most, warns: false))<span class="share">\(Figures.percent(key.share, of: 1))</span></td><td>\(Figures.count(key.readsPerSecond))/s</td></tr>
+            <td>\(HTML.bar(key.share / most, warns: false))<span class="share">\(NumberFormat.percent(key.share, of: 1))</span></td><td>\(NumberFormat.count(key.readsPerSecond))/s</td></tr>
             """
         }
         return """
@@ -207,24 +208,24 @@ extension PeerStatus {
 
 extension ClusterStatus.Member {
     var level: Finding.Level {
-        if status == .dead || (told?.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return .wrong }
-        if status != .alive || told?.reasons.isEmpty == false { return .moving }
-        return told == nil ? .moving : .good
+        if status == .dead || (reported?.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return .wrong }
+        if status != .alive || reported?.reasons.isEmpty == false { return .moving }
+        return reported == nil ? .moving : .good
     }
 
     /// A summary of the member's state in two or three words.
     var note: String {
         switch status {
-        case .dead: return "\(cause.map { "\($0)" } ?? "dead") \(Figures.span(seconds: goneSeconds ?? 0)) ago"
+        case .dead: return "\(cause.map { "\($0)" } ?? "dead") \(NumberFormat.span(seconds: secondsSinceDeparture ?? 0)) ago"
         case .suspect: return "not responding"
         case .leaving: return "leaving"
         case .left: return "left"
         case .alive: break
         }
-        guard let told else { return "no status" }
-        if (told.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return "slow to respond" }
-        if told.unsettled > 0 { return "fetching \(Figures.count(told.unsettled)) slots" }
-        if !told.reasons.isEmpty { return "not ready" }
-        return zone.isEmpty ? "up \(Figures.span(seconds: seconds ?? told.seconds))" : zone
+        guard let reported else { return "no status" }
+        if (reported.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return "slow to respond" }
+        if reported.unsettled > 0 { return "fetching \(NumberFormat.count(reported.unsettled)) slots" }
+        if !reported.reasons.isEmpty { return "not ready" }
+        return zone.isEmpty ? "up \(NumberFormat.span(seconds: seconds ?? reported.seconds))" : zone
     }
 }

@@ -12,7 +12,7 @@ extension HTML {
     }
 
     /// Renders a stacked bar that splits a cache's reads into near-cache hits, local hits, remote hits and misses.
-    static func sources(_ cache: CacheSum) -> HTML {
+    static func sources(_ cache: CacheTotals) -> HTML {
         let total = max(cache.readCount, .leastNonzeroMagnitude)
         var start = 0.0
         let parts = [("near", cache.near), ("own", cache.own), ("peer-hit", cache.peer), ("miss", cache.misses)].map {
@@ -51,7 +51,7 @@ extension HTML {
         return """
             <div class="finding \("\(finding.level)")"><svg viewBox="0 0 22 22" fill="none" stroke="currentColor" stroke-width="2" \
             stroke-linecap="round" stroke-linejoin="round" aria-hidden="true">\(sign)</svg><div><b>\(finding.title)</b>\
-            <p>\(prose(finding.detail)) <strong>\(prose(finding.toDo))</strong></p></div></div>
+            <p>\(prose(finding.detail)) <strong>\(prose(finding.remedy))</strong></p></div></div>
             """
     }
 

@@ -1,7 +1,7 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// A fully received HTTP request, which ``AdminServer`` passes to ``AdminSite``.
+/// A fully received HTTP request, which ``AdminServer`` passes to ``AdminRouter``.
 struct AdminRequest: Sendable {
     var method: HTTPMethod
     /// The request path without the query string.
@@ -43,7 +43,7 @@ struct AdminRequest: Sendable {
     }
 }
 
-/// An HTTP response that ``AdminSite`` returns for ``AdminServer`` to send.
+/// An HTTP response that ``AdminRouter`` returns for ``AdminServer`` to send.
 struct AdminResponse: Sendable {
     var status: HTTPResponseStatus
     var type: String

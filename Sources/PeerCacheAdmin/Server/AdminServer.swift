@@ -12,25 +12,25 @@ package final class AdminServer: Sendable {
     static let requestBytesMax = 8 * 1024
     static let requestTimeout = TimeAmount.seconds(5)
     /// The time that a client has to read the response.
-    static let answerTimeout = TimeAmount.seconds(10)
+    static let responseTimeout = TimeAmount.seconds(10)
 
     private struct State {
         var listener: (any Channel)?
         /// The open connections, oldest first.
         var connections: [any Channel] = []
         /// The connections whose response is being prepared or sent.
-        var answering: Set<ObjectIdentifier> = []
+        var responding: Set<ObjectIdentifier> = []
         var isStopped = false
     }
     private let state = Lock(State())
-    private let site: AdminSite
+    private let site: AdminRouter
     /// The server has its own task owner so that probes are answered even if the peer is overloaded. The limit exceeds `connectionsMax`
     /// because a client may disconnect while its task is still running.
     private let tasks = TaskOwner(countMax: 16 * connectionsMax)
 
     /// - Parameter token: The token that requests must present, except for the probes.
     package init(source: any AdminDataSource, token: String?) {
-        site = AdminSite(source: source, gate: AdminGate(token: token))
+        site = AdminRouter(source: source, gate: AdminAccessControl(token: token))
     }
 
     /// The port on which the server is listening, or nil if it is not listening.
@@ -71,7 +71,7 @@ package final class AdminServer: Sendable {
             guard !state.isStopped else { return (false, nil) }
             var displaced: (any Channel)?
             if state.connections.count >= Self.connectionsMax {
-                guard let index = state.connections.firstIndex(where: { !state.answering.contains(ObjectIdentifier($0)) }) else {
+                guard let index = state.connections.firstIndex(where: { !state.responding.contains(ObjectIdentifier($0)) }) else {
                     return (false, nil)
                 }
                 displaced = state.connections.remove(at: index)
@@ -80,27 +80,27 @@ package final class AdminServer: Sendable {
             return (true, displaced)
         }
         displaced?.close(promise: nil)
-        if isAdmitted { channel.closeFuture.whenComplete { _ in self.forget(channel) } }
+        if isAdmitted { channel.closeFuture.whenComplete { _ in self.removeConnection(channel) } }
         return isAdmitted
     }
 
-    private func forget(_ channel: any Channel) {
+    private func removeConnection(_ channel: any Channel) {
         state.withLock { state in
             state.connections.removeAll { $0 === channel }
-            state.answering.remove(ObjectIdentifier(channel))
+            state.responding.remove(ObjectIdentifier(channel))
         }
     }
 
     /// Starts a task that responds to a request. `send` is called once, on any thread, and the caller must then call ``hasSent(to:)``.
-    fileprivate func answer(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
-        state.withLock { _ = $0.answering.insert(ObjectIdentifier(channel)) }
+    fileprivate func handleRequest(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
+        state.withLock { _ = $0.responding.insert(ObjectIdentifier(channel)) }
         // The task runs off the event loops, so that it does not delay cache requests.
-        let started = tasks.start { [site] in send(await site.answer(request)) }
+        let started = tasks.start { [site] in send(await site.respond(request)) }
         if started == nil { send(.text(.serviceUnavailable, "Too many requests are in progress.")) }
     }
 
     /// Records that the entire response has been written to the socket.
-    fileprivate func hasSent(to channel: any Channel) { state.withLock { _ = $0.answering.remove(ObjectIdentifier(channel)) } }
+    fileprivate func hasSent(to channel: any Channel) { state.withLock { _ = $0.responding.remove(ObjectIdentifier(channel)) } }
 
     /// Closes the listener and all connections. Once this returns, another server can bind to the port.
     package func stop() async {
@@ -139,7 +139,7 @@ private final class AdminHandler: ChannelInboundHandler {
     private let server: AdminServer
     private var head: HTTPRequestHead?
     private var body: [UInt8] = []
-    private var isAnswered = false
+    private var isRequestComplete = false
     private var timeout: Scheduled<Void>?
 
     init(server: AdminServer) { self.server = server }
@@ -158,17 +158,17 @@ private final class AdminHandler: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isAnswered { return }
+        if isRequestComplete { return }
         switch unwrapInboundIn(data) {
         case .head(let head): if self.head == nil { self.head = head }
         case .body(let bytes): body.append(contentsOf: bytes.readableBytesView)
         case .end:
             guard let head else { return }
-            isAnswered = true
+            isRequestComplete = true
             timeout?.cancel()  // The timeout does not cover the time that the peer takes to respond.
             let loop = context.eventLoop
             let bound = NIOLoopBound((self, context), eventLoop: loop)
-            server.answer(AdminRequest(head, body: body), to: context.channel) { response in
+            server.handleRequest(AdminRequest(head, body: body), to: context.channel) { response in
                 loop.execute {
                     let (handler, context) = bound.value
                     handler.write(response, isHead: head.method == .HEAD, context)
@@ -178,8 +178,8 @@ private final class AdminHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard !isAnswered, error is RequestTooLong || error is HTTPParserError else { return context.close(promise: nil) }
-        isAnswered = true
+        guard !isRequestComplete, error is RequestTooLong || error is HTTPParserError else { return context.close(promise: nil) }
+        isRequestComplete = true
         let isTooLong = error is RequestTooLong
         let response = AdminResponse.text(
             isTooLong ? .payloadTooLarge : .badRequest,
@@ -189,7 +189,7 @@ private final class AdminHandler: ChannelInboundHandler {
 
     private func write(_ response: AdminResponse, isHead: Bool, _ context: ChannelHandlerContext) {
         guard context.channel.isActive else { return }
-        limit(context, AdminServer.answerTimeout)
+        limit(context, AdminServer.responseTimeout)
         var headers = HTTPHeaders(response.headers)
         headers.add(name: "Content-Type", value: response.type)
         headers.add(name: "Content-Length", value: "\(response.body.readableBytes)")

@@ -51,44 +51,44 @@ extension ClusterStatus {
     package func advice(without silenced: Set<AdviceKind> = []) -> [Finding] {
         let caches = caches
         var found = caches.flatMap { advice(on: $0) }
-        if let ratios = hitRatios, told.contains(where: { $0.fill > 0.9 }), ratios.double - ratios.now >= 0.05,
+        if let ratios = hitRatios, reported.contains(where: { $0.fill > 0.9 }), ratios.double - ratios.now >= 0.05,
             caches.reduce(0, { $0 + $1.readCount }) * 60 >= Self.readsMin
         {
-            let (now, double) = (Figures.percent(ratios.now, of: 1), Figures.percent(ratios.double, of: 1))
+            let (now, double) = (NumberFormat.percent(ratios.now, of: 1), NumberFormat.percent(ratios.double, of: 1))
             found.append(
                 .advice(
                     .moreMemory, "More memory would help", "The hit ratio is \(now). With twice the memory it would be \(double).",
-                    toDo: "Increase \(memorySetting)."))
+                    remedy: "Increase \(memorySetting)."))
         }
         let zones = Set(present.map(\.zone))
         if present.count > 1, zones.count == 1, let zone = zones.first, !zone.isEmpty, caches.contains(where: { $0.copies > 1 }) {
             found.append(
                 .advice(
                     .oneZone, "All replicas are in zone \(zone)", "If that zone fails, all cached data is lost.",
-                    toDo: "Add peers in another zone, and set their `identity.zone`."))
+                    remedy: "Add peers in another zone, and set their `identity.zone`."))
         }
-        if told.contains(where: { $0.settings?.hasShortSecret == true }) {
+        if reported.contains(where: { $0.settings?.hasShortSecret == true }) {
             found.append(
                 .advice(
                     .shortSecret, "The shared secret is short",
                     "Unless it is random, an attacker who records a connection can find it by brute force.",
-                    toDo: "Change it to 32 random bytes, for example from `openssl rand -hex 32`."))
+                    remedy: "Change it to 32 random bytes, for example from `openssl rand -hex 32`."))
         }
         return found.filter { finding in finding.advice.map { !silenced.contains($0) } ?? true }
     }
 
-    private func advice(on cache: CacheSum) -> [Finding] {
+    private func advice(on cache: CacheTotals) -> [Finding] {
         guard let costs = cache.costs else { return [] }
         var found: [Finding] = []
         if costs.isUseless == true, cache.readCount * 60 >= Self.readsMin, cache.loads * 60 >= Self.loadsMin {
             let read = costs.readSeconds / cache.readCount, load = costs.loadSeconds / cache.loads
             if PeerStatus.Cache.Costs.isUseless(read: read, load: load) {
-                let (readTime, loadTime) = (Figures.duration(nanoseconds: read * 1e9), Figures.duration(nanoseconds: load * 1e9))
+                let (readTime, loadTime) = (NumberFormat.duration(nanoseconds: read * 1e9), NumberFormat.duration(nanoseconds: load * 1e9))
                 found.append(
                     .advice(
                         .uselessCache, "\(cache.name) costs more than it saves",
-                        "A read takes \(readTime) on average, but the loader alone takes \(loadTime). The hit ratio is \(Figures.percent(cache.hits, of: cache.readCount)).",
-                        toDo: "Give its values a longer `ttl`, or remove this cache."))
+                        "A read takes \(readTime) on average, but the loader alone takes \(loadTime). The hit ratio is \(NumberFormat.percent(cache.hits, of: cache.readCount)).",
+                        remedy: "Give its values a longer `ttl`, or remove this cache."))
             }
         }
         if let softMilliseconds = costs.softMilliseconds, softMilliseconds > 0, cache.loads * 60 >= Self.loadsMin,
@@ -98,8 +98,9 @@ extension ClusterStatus {
             found.append(
                 .advice(
                     .softTimeout, "The loader of \(cache.name) is always slower than `softTimeout`",
-                    "95 % of calls take longer than \(Figures.duration(nanoseconds: softMilliseconds * 1e6)), so readers wait that long and still get the stale value.",
-                    toDo: "Set `softTimeout` to zero, or above \(Figures.duration(nanoseconds: cache.loaders.quantile(0.95, .loads)))."))
+                    "95 % of calls take longer than \(NumberFormat.duration(nanoseconds: softMilliseconds * 1e6)), so readers wait that long and still get the stale value.",
+                    remedy:
+                        "Set `softTimeout` to zero, or above \(NumberFormat.duration(nanoseconds: cache.loaders.quantile(0.95, .loads)))."))
         }
         return found
     }

@@ -11,28 +11,28 @@ package struct Finding: Sendable, Hashable {
     package var title: String
     package var detail: String
     /// The remedy, or a note that no action is needed. It is empty if the cluster is healthy.
-    package var toDo: String
+    package var remedy: String
     /// The kind of advice, by which the finding can be silenced. It is nil for other findings.
     package var advice: AdviceKind?
 
-    static func good(_ title: String, _ detail: String) -> Finding { Finding(level: .good, title: title, detail: detail, toDo: "") }
+    static func good(_ title: String, _ detail: String) -> Finding { Finding(level: .good, title: title, detail: detail, remedy: "") }
 
-    static func moving(_ title: String, _ detail: String, toDo: String = "Nothing to do.") -> Finding {
-        Finding(level: .moving, title: title, detail: detail, toDo: toDo)
+    static func moving(_ title: String, _ detail: String, remedy: String = "Nothing to do.") -> Finding {
+        Finding(level: .moving, title: title, detail: detail, remedy: remedy)
     }
 
-    static func wrong(_ title: String, _ detail: String, toDo: String) -> Finding {
-        Finding(level: .wrong, title: title, detail: detail, toDo: toDo)
+    static func wrong(_ title: String, _ detail: String, remedy: String) -> Finding {
+        Finding(level: .wrong, title: title, detail: detail, remedy: remedy)
     }
 
-    static func advice(_ advice: AdviceKind, _ title: String, _ detail: String, toDo: String) -> Finding {
-        Finding(level: .advice, title: title, detail: detail, toDo: toDo, advice: advice)
+    static func advice(_ advice: AdviceKind, _ title: String, _ detail: String, remedy: String) -> Finding {
+        Finding(level: .advice, title: title, detail: detail, remedy: remedy, advice: advice)
     }
 }
 
 extension ClusterStatus {
     /// Member lists that differ for this long indicate a partition rather than a deploy that is still being gossiped.
-    private static let agreementSeconds = 20
+    private static let convergenceSeconds = 20
     /// The time within which a supervisor is expected to restart a dead process.
     static let restartSeconds = 120
     /// The event-loop delay, in milliseconds, above which a process counts as stalled. Membership uses the same threshold.
@@ -40,7 +40,7 @@ extension ClusterStatus {
 
     /// All findings, starting with those that need an operator. A healthy cluster gets a single `good` finding in addition to any advice.
     var findings: [Finding] {
-        let found = membership + work + contents(of: caches), wrong = found.filter { $0.level == .wrong }
+        let found = membershipFindings + operationalFindings + cacheFindings(of: caches), wrong = found.filter { $0.level == .wrong }
         let advice = advice(without: silenced)
         if !found.isEmpty { return wrong + found.filter { $0.level != .wrong } + advice }
         let count = present.count
@@ -52,27 +52,27 @@ extension ClusterStatus {
 
     // MARK: Membership
 
-    private var membership: [Finding] {
+    private var membershipFindings: [Finding] {
         var found: [Finding] = []
-        if isCutOff {
+        if mayBePartitioned {
             found.append(
                 .wrong(
                     "This peer may be partitioned", "It lost contact with most other peers at once.",
-                    toDo: "Open the admin page of a peer on another host. If that peer sees the others, check this host's network."))
+                    remedy: "Open the admin page of a peer on another host. If that peer sees the others, check this host's network."))
         }
-        let digests = Dictionary(grouping: told, by: \.digest)
+        let digests = Dictionary(grouping: reported, by: \.digest)
         if digests.count > 1 {
-            let isPersistent = told.allSatisfy { $0.digestSeconds >= Self.agreementSeconds }
+            let isPersistent = reported.allSatisfy { $0.digestSeconds >= Self.convergenceSeconds }
             let sizes = digests.values.map(\.count).sorted(by: >).map { "\($0)" }.joined(separator: " and ")
             found.append(
                 isPersistent
                     ? .wrong(
                         "The cluster is partitioned",
                         "Groups of \(sizes) peers have different member lists, so some keys have more than one owner.",
-                        toDo: "Check that all peers can reach each other at their advertised addresses.")
+                        remedy: "Check that all peers can reach each other at their advertised addresses.")
                     : .moving("The member list is changing", "Groups of \(sizes) peers should converge shortly."))
         }
-        if !lost.isEmpty { found.append(deaths(of: lost)) }
+        if !unreplacedDead.isEmpty { found.append(deaths(of: unreplacedDead)) }
         let suspects = members.filter { $0.status == .suspect }, leaving = members.filter { $0.status == .leaving }
         if !suspects.isEmpty {
             found.append(
@@ -94,88 +94,88 @@ extension ClusterStatus {
     private func deaths(of lost: [Member]) -> Finding {
         let title = Self.title(lost, "died", "peers died"), pronoun = lost.count == 1 ? "it" : "them"
         let causes = lost.map { member in
-            let cause = "\(member.cause.map { "\($0)" } ?? "dead"), \(Figures.span(seconds: member.goneSeconds ?? 0)) ago"
+            let cause = "\(member.cause.map { "\($0)" } ?? "dead"), \(NumberFormat.span(seconds: member.secondsSinceDeparture ?? 0)) ago"
             return lost.count == 1 ? cause.prefix(1).uppercased() + cause.dropFirst() : "\(member.title) (\(cause))"
         }
         let detail = "\(Self.list(causes)). Other peers now serve \(lost.count == 1 ? "its" : "their") keys."
-        return lost.allSatisfy { $0.goneSeconds ?? 0 < Self.restartSeconds }
-            ? .moving(title, detail, toDo: "Nothing to do if your supervisor restarts \(pronoun).")
-            : .wrong(title, detail, toDo: "No replacement has joined. Restart \(pronoun), unless you meant to scale down.")
+        return lost.allSatisfy { $0.secondsSinceDeparture ?? 0 < Self.restartSeconds }
+            ? .moving(title, detail, remedy: "Nothing to do if your supervisor restarts \(pronoun).")
+            : .wrong(title, detail, remedy: "No replacement has joined. Restart \(pronoun), unless you meant to scale down.")
     }
 
     // MARK: Peer health
 
-    private var work: [Finding] {
+    private var operationalFindings: [Finding] {
         var found: [Finding] = []
-        let notReady = present.filter { member in member.status != .leaving && member.told.map { !$0.reasons.isEmpty } == true }
+        let notReady = present.filter { member in member.status != .leaving && member.reported.map { !$0.reasons.isEmpty } == true }
         if !notReady.isEmpty {
-            let slots = notReady.reduce(0) { $0 + ($1.told?.unsettled ?? 0) }
-            let reasons = notReady.count == 1 ? (notReady[0].told?.reasons ?? []) : notReady.map(\.title)
+            let slots = notReady.reduce(0) { $0 + ($1.reported?.unsettled ?? 0) }
+            let reasons = notReady.count == 1 ? (notReady[0].reported?.reasons ?? []) : notReady.map(\.title)
             found.append(
                 .moving(
                     Self.title(notReady, "is not ready", "peers are not ready"),
                     Self.list(reasons)
-                        + (slots > 0 && notReady.count > 1 ? ". Rebalancing: \(Figures.count(slots)) slots remaining." : "."),
-                    toDo: "Nothing to do, unless it lasts for minutes."))
+                        + (slots > 0 && notReady.count > 1 ? ". Rebalancing: \(NumberFormat.count(slots)) slots remaining." : "."),
+                    remedy: "Nothing to do, unless it lasts for minutes."))
         }
         let regions = Dictionary(
-            grouping: told.flatMap { $0.regions ?? [] }.filter { !$0.isReached || $0.behindMilliseconds > 10_000 }, by: \.name)
+            grouping: reported.flatMap { $0.regions ?? [] }.filter { !$0.isReached || $0.behindMilliseconds > 10_000 }, by: \.name)
         for (name, reports) in regions.sorted(by: { $0.key < $1.key }) {
             let seconds = Int((reports.map(\.behindMilliseconds).max() ?? 0) / 1_000)
             let title = "Invalidations to region \(name) are delayed"
             let detail =
                 seconds > 0
-                ? "The oldest has been queued for \(Figures.span(seconds: seconds)), so that region may serve stale values."
+                ? "The oldest has been queued for \(NumberFormat.span(seconds: seconds)), so that region may serve stale values."
                 : "The region is unreachable."
             found.append(
                 seconds < Self.restartSeconds
-                    ? .moving(title, detail) : .wrong(title, detail, toDo: "Check that the peers of both regions can reach each other."))
+                    ? .moving(title, detail) : .wrong(title, detail, remedy: "Check that the peers of both regions can reach each other."))
         }
-        let unconfirmed = told.reduce(0) { $0 + ($1.unconfirmedRemovals ?? 0) }
+        let unconfirmed = reported.reduce(0) { $0 + ($1.unconfirmedRemovals ?? 0) }
         if unconfirmed > 0 {
             found.append(
                 .moving(
-                    "\(Figures.count(unconfirmed)) invalidations are unacknowledged",
+                    "\(NumberFormat.count(unconfirmed)) invalidations are unacknowledged",
                     "Some peers may still return stale values. The invalidations are retried until the owners acknowledge them.",
-                    toDo: "Nothing to do, unless it lasts for minutes. In that case, check that the peers can reach each other."))
+                    remedy: "Nothing to do, unless it lasts for minutes. In that case, check that the peers can reach each other."))
         }
-        let slow = present.filter { ($0.told?.loopDelay ?? 0) > Self.loopDelayMax }
+        let slow = present.filter { ($0.reported?.loopDelay ?? 0) > Self.loopDelayMax }
         if !slow.isEmpty {
             found.append(
                 .wrong(
                     Self.title(slow, "is slow to respond", "peers are slow to respond"),
                     "The event loops are blocked or the CPU is saturated on \(Self.list(slow.map(\.title))).",
-                    toDo: "Check for blocking calls and CPU limits."))
+                    remedy: "Check for blocking calls and CPU limits."))
         }
         let refusing = redisPorts.filter { $0.figures.refusedConnections > 0 }
         if !refusing.isEmpty {
             found.append(
                 .wrong(
                     "Redis clients are being refused", "The connection limit was reached on \(Self.list(refusing.map(\.title))).",
-                    toDo: "Use smaller connection pools in the clients, or spread the clients over more peers."))
+                    remedy: "Use smaller connection pools in the clients, or spread the clients over more peers."))
         }
-        let unreported = present.filter { $0.told == nil && $0.status == .alive }
+        let unreported = present.filter { $0.reported == nil && $0.status == .alive }
         if !unreported.isEmpty {
             found.append(
                 .moving(
                     Self.title(unreported, "did not report its status", "peers did not report their status"),
                     "The status request got no response from \(Self.list(unreported.map(\.title))).",
-                    toDo: "Nothing to do, unless it lasts for minutes."))
+                    remedy: "Nothing to do, unless it lasts for minutes."))
         }
         return found
     }
 
     // MARK: Caches
 
-    private func contents(of caches: [CacheSum]) -> [Finding] {
+    private func cacheFindings(of caches: [CacheTotals]) -> [Finding] {
         var found: [Finding] = []
         for cache in caches where cache.isIrreplaceable == true && cache.evictions > 0 {
             found.append(
                 .wrong(
                     "\(cache.name) is losing values because memory is full",
-                    "\(Figures.count(cache.evictions)) entries per second are evicted, and no loader restores them. If they are sessions, "
+                    "\(NumberFormat.count(cache.evictions)) entries per second are evicted, and no loader restores them. If they are sessions, "
                         + "users are logged out.",
-                    toDo: "Increase \(memorySetting)\(hasOnlyRedisPeers ? "" : ", or give the caches that fill it a `memoryMax`")."))
+                    remedy: "Increase \(memorySetting)\(hasOnlyRedisPeers ? "" : ", or give the caches that fill it a `memoryMax`")."))
         }
         let evicting = caches.filter { $0.evictions > 0 && !$0.hasLoader && $0.isIrreplaceable != true }
         if !evicting.isEmpty { found.append(evictions(from: evicting)) }
@@ -186,16 +186,16 @@ extension ClusterStatus {
                 .wrong(
                     "Reads are being rejected",
                     "Too many loaders are running, or too many callers are waiting for one load: \(Self.list(refused.map(\.name))).",
-                    toDo: "Find out why the data source is slow."))
+                    remedy: "Find out why the data source is slow."))
         }
         let totalBytes = caches.reduce(0) { $0 + $1.bytes }
-        for cache in caches where cache.isHardlyRead && 2 * cache.bytes > totalBytes && told.contains(where: { $0.fill > 0.9 }) {
+        for cache in caches where cache.isRarelyRead && 2 * cache.bytes > totalBytes && reported.contains(where: { $0.fill > 0.9 }) {
             found.append(
                 .wrong(
                     "\(cache.name) fills the memory but is rarely read",
-                    "It holds \(Figures.percent(Double(cache.bytes), of: Double(totalBytes))) of the cached data. Fewer than 5 % of its "
+                    "It holds \(NumberFormat.percent(Double(cache.bytes), of: Double(totalBytes))) of the cached data. Fewer than 5 % of its "
                         + "values are read again, and other entries are evicted to make room for them.",
-                    toDo: hasOnlyRedisPeers
+                    remedy: hasOnlyRedisPeers
                         ? "Give its keys a short expiry, and avoid unique parts in keys."
                         : "Give it a `memoryMax`, and avoid unique parts in keys."))
         }
@@ -203,36 +203,37 @@ extension ClusterStatus {
     }
 
     /// Whether every peer has a Redis port, as `peercache-node` does. Operators of such peers cannot set the options of a single cache.
-    private var hasOnlyRedisPeers: Bool { told.allSatisfy { $0.redisClients != nil } }
+    private var hasOnlyRedisPeers: Bool { reported.allSatisfy { $0.redisClients != nil } }
 
     /// Reports evictions from caches without a loader. Only the operator knows whether clients can recompute those values.
-    private func evictions(from caches: [CacheSum]) -> Finding {
+    private func evictions(from caches: [CacheTotals]) -> Finding {
         let names = caches.map(\.name)
-        let peers = members.filter { $0.told?.caches.contains { names.contains($0.name) && $0.evictions ?? 0 > 0 } == true }
+        let peers = members.filter { $0.reported?.caches.contains { names.contains($0.name) && $0.evictions ?? 0 > 0 } == true }
         return .moving(
             "Entries are being evicted from \(names.count == 1 ? names[0] : "\(names.count) caches")",
-            "The memory of \(Self.list(peers.map(\.title))) is full. \(Figures.count(Self.all(caches).evictions)) entries per second are "
+            "The memory of \(Self.list(peers.map(\.title))) is full. \(NumberFormat.count(Self.all(caches).evictions)) entries per second are "
                 + "evicted\(names.count == 1 ? "" : " from " + Self.list(names)), and no loader restores them.",
-            toDo: "Nothing to do if clients can recompute these values. If they are sessions, locks or counters, increase \(memorySetting)."
+            remedy:
+                "Nothing to do if clients can recompute these values. If they are sessions, locks or counters, increase \(memorySetting)."
         )
     }
 
     /// Returns one finding per cause of load failures. Error messages that differ only in their digits count as the same cause.
-    private func failures(of caches: [CacheSum]) -> [Finding] {
+    private func failures(of caches: [CacheTotals]) -> [Finding] {
         let causes = Dictionary(grouping: caches) { $0.failure?.text.filter { !$0.isNumber } ?? "" }
         return causes.values.sorted { ($1.count, $0[0].name) < ($0.count, $1[0].name) }.map { caches in
             let all = Self.all(caches), failures = caches.compactMap(\.failure), stale = failures.map(\.staleSeconds).min() ?? 0
             var detail = caches.count == 1 ? "" : Self.list(caches.map(\.name)) + ": "
-            detail += "\(Figures.percent(all.loadErrors, of: all.loads)) of the last minute's loader calls threw"
+            detail += "\(NumberFormat.percent(all.loadErrors, of: all.loads)) of the last minute's loader calls threw"
             if let text = failures.first?.text {
                 detail += ", most recently “\(text.split(whereSeparator: \.isNewline).joined(separator: " "))”"
             }
             detail +=
                 stale > 0 && failures.count == caches.count
-                ? ". Stale values can be served for another \(Figures.span(seconds: stale))." : ". Reads fail on a cache miss."
+                ? ". Stale values can be served for another \(NumberFormat.span(seconds: stale))." : ". Reads fail on a cache miss."
             return .wrong(
                 caches.count == 1 ? "Loads are failing in \(caches[0].name)" : "Loads are failing in \(caches.count) caches", detail,
-                toDo: "Check the data source.")
+                remedy: "Check the data source.")
         }
     }
 
@@ -248,7 +249,7 @@ extension ClusterStatus {
     }
 }
 
-extension CacheSum {
+extension CacheTotals {
     /// Whether the cache evicts entries to store new values, of which fewer than one in twenty is ever read.
-    fileprivate var isHardlyRead: Bool { evictions > 0 && isIrreplaceable != true && loads + writes > 1 && 20 * hits < loads + writes }
+    fileprivate var isRarelyRead: Bool { evictions > 0 && isIrreplaceable != true && loads + writes > 1 && 20 * hits < loads + writes }
 }

@@ -11,19 +11,21 @@ package struct ClusterStatus: Sendable {
         package var status: MemberStatus
         package var cause: DeathCause?
         /// The number of seconds since the member left or died.
-        package var goneSeconds: Int?
+        package var secondsSinceDeparture: Int?
         /// The member's uptime in seconds, if it is known.
         package var seconds: Int?
         package var ownedSlots: Int
         /// The status that the member reported, or nil if it did not respond or is no longer in the cluster.
-        package var told: PeerStatus?
+        package var reported: PeerStatus?
 
         package init(
             id: String, name: String, address: String, zone: String, status: MemberStatus, cause: DeathCause? = nil,
-            goneSeconds: Int? = nil, seconds: Int? = nil, ownedSlots: Int, told: PeerStatus? = nil
+            secondsSinceDeparture: Int? = nil, seconds: Int? = nil, ownedSlots: Int, reported: PeerStatus? = nil
         ) {
             (self.id, self.name, self.address, self.zone, self.status, self.cause) = (id, name, address, zone, status, cause)
-            (self.goneSeconds, self.seconds, self.ownedSlots, self.told) = (goneSeconds, seconds, ownedSlots, told)
+            (self.secondsSinceDeparture, self.seconds, self.ownedSlots, self.reported) = (
+                secondsSinceDeparture, seconds, ownedSlots, reported
+            )
         }
 
         var title: String { name.isEmpty ? address : name }
@@ -49,13 +51,13 @@ package struct ClusterStatus: Sendable {
         (self.memorySetting, self.observerRedisClients) = (memorySetting, observerRedisClients)
     }
 
-    package static let goneSecondsMax = 600
+    package static let departedSecondsMax = 600
 
     var present: [Member] { members.filter(\.status.isPresent) }
-    var told: [PeerStatus] { members.compactMap(\.told) }
+    var reported: [PeerStatus] { members.compactMap(\.reported) }
 
     /// The dead members that have not been replaced. A restarted process has a new ID, but usually keeps its name or address.
-    var lost: [Member] {
+    var unreplacedDead: [Member] {
         let present = present
         return members.filter { member in
             member.status == .dead
@@ -64,14 +66,14 @@ package struct ClusterStatus: Sendable {
     }
 
     /// Whether more than half of the members are suspected or dead and not replaced, which suggests that this peer is partitioned.
-    var isCutOff: Bool {
-        let lost = lost.count, missing = lost + present.count { $0.status == .suspect }, all = lost + present.count
+    var mayBePartitioned: Bool {
+        let lost = unreplacedDead.count, missing = lost + present.count { $0.status == .suspect }, all = lost + present.count
         return all > 2 && missing * 2 > all
     }
 }
 
 /// The statistics of one cache in the last minute, summed over all peers. Event counts are converted to rates per second.
-struct CacheSum: Sendable {
+struct CacheTotals: Sendable {
     var name: String
     var isStrict: Bool
     var copies: Int
@@ -101,9 +103,9 @@ struct CacheSum: Sendable {
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
     /// The rate of reads that found a cached value. A load runs on the owner while its caller counts a hit, and a miss without a loader is
     /// counted by the caller, so the larger of the two rates is subtracted.
-    var hits: Double { hitsOfCaches ?? max(0, readCount - max(loads, misses)) }
+    var hits: Double { summedHits ?? max(0, readCount - max(loads, misses)) }
     /// For a sum over several caches, the total of their individually computed hits.
-    var hitsOfCaches: Double?
+    var summedHits: Double?
 
     /// Adds one peer's counts, which cover `window` seconds.
     mutating func add(_ cache: PeerStatus.Cache, window: Double) {
@@ -140,11 +142,11 @@ struct CacheSum: Sendable {
 
 extension ClusterStatus {
     /// The statistics of every cache, starting with the most frequently read.
-    var caches: [CacheSum] {
-        var sums: [String: CacheSum] = [:]
-        for peer in told {
+    var caches: [CacheTotals] {
+        var sums: [String: CacheTotals] = [:]
+        for peer in reported {
             for cache in peer.caches {
-                sums[cache.name, default: CacheSum(name: cache.name, isStrict: cache.isStrict, copies: cache.copies)]
+                sums[cache.name, default: CacheTotals(name: cache.name, isStrict: cache.isStrict, copies: cache.copies)]
                     .add(cache, window: max(1, peer.window))
             }
         }
@@ -154,7 +156,7 @@ extension ClusterStatus {
 
     /// The cluster's hit ratio with half, the current and double the memory. Nil if there were no reads or no peer reports estimates.
     var hitRatios: HitRatios? {
-        let all = Self.all(caches), reports = told.filter { $0.hitsLostByHalf != nil }
+        let all = Self.all(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
         guard !reports.isEmpty else { return nil }
         return HitRatios(
             reads: all.readCount, hits: all.hits, lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
@@ -162,9 +164,9 @@ extension ClusterStatus {
     }
 
     /// Sums the statistics of several caches.
-    static func all(_ caches: [CacheSum]) -> CacheSum {
-        caches.reduce(into: CacheSum(name: "", isStrict: false, copies: 0)) { sum, cache in
-            sum.hitsOfCaches = (sum.hitsOfCaches ?? 0) + cache.hits
+    static func all(_ caches: [CacheTotals]) -> CacheTotals {
+        caches.reduce(into: CacheTotals(name: "", isStrict: false, copies: 0)) { sum, cache in
+            sum.summedHits = (sum.summedHits ?? 0) + cache.hits
             sum.near += cache.near
             sum.own += cache.own
             sum.peer += cache.peer
@@ -184,17 +186,17 @@ extension ClusterStatus {
 
     /// A copy without the hot keys of caches whose keys are secret. Peers on earlier versions still report those keys.
     var withoutSecretKeys: ClusterStatus {
-        let secret = Set(told.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
+        let secret = Set(reported.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
         var status = self
-        for index in members.indices { status.members[index].told?.hotKeys.removeAll { secret.contains($0.cache) } }
+        for index in members.indices { status.members[index].reported?.hotKeys.removeAll { secret.contains($0.cache) } }
         return status
     }
 
     /// The most frequently read keys across all peers.
     var hotKeys: [PeerStatus.HotKey] {
-        let total = told.reduce(0) { $0 + $1.caches.reduce(0) { $0 + Double($1.readCount) } / max(1, $1.window) }
+        let total = reported.reduce(0) { $0 + $1.caches.reduce(0) { $0 + Double($1.readCount) } / max(1, $1.window) }
         var sums: [String: PeerStatus.HotKey] = [:]
-        for key in told.flatMap(\.hotKeys) {
+        for key in reported.flatMap(\.hotKeys) {
             let name = "\(key.cache)\u{0}\(key.key)"
             sums[name, default: PeerStatus.HotKey(cache: key.cache, key: key.key, share: 0, readsPerSecond: 0)].readsPerSecond +=
                 key.readsPerSecond
@@ -210,7 +212,7 @@ extension ClusterStatus {
     /// Sums the peers' read or load counts for each ten-second period, oldest first.
     func trend(_ path: KeyPath<PeerStatus, [UInt64]>) -> [UInt64] {
         var sums: [UInt64] = []
-        for trend in told.map({ $0[keyPath: path] }) {
+        for trend in reported.map({ $0[keyPath: path] }) {
             while sums.count < trend.count { sums.insert(0, at: 0) }
             for (index, value) in trend.enumerated() { sums[sums.count - trend.count + index] &+= value }
         }

@@ -22,7 +22,7 @@ package struct SplitMix64: RandomNumberGenerator, Sendable {
     }
 
     /// Returns `duration` with ±10 % jitter, so that peers that started together drift apart.
-    @inlinable package mutating func around(_ duration: Duration) -> Duration {
+    @inlinable package mutating func jittered(_ duration: Duration) -> Duration {
         duration - duration / 10 + self.duration(upTo: duration / 5)
     }
 }

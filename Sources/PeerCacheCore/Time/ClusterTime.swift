@@ -9,23 +9,23 @@ package struct ClusterTime: Sendable {
     /// How long after its start a peer that is alone counts as a newcomer.
     private static let newcomerMilliseconds: Int64 = 60_000
     /// Only peers that were seen within this interval count towards ``weight(members:at:)``.
-    package static let heardNanoseconds: Int64 = 20_000_000_000
+    package static let recentContactNanoseconds: Int64 = 20_000_000_000
     /// The maximum amount by which one frame can advance this time.
     private static let stepMillisecondsMax: Int64 = 10
-    /// How long the same peer must disagree before an established peer yields. This must exceed `heardNanoseconds`, because a peer that was
+    /// How long the same peer must disagree before an established peer yields. This must exceed `recentContactNanoseconds`, because a peer that was
     /// paused keeps counting the other members for that long, although they have continued without it.
-    private static let doubtMilliseconds: Int64 = 30_000
+    private static let disagreementMilliseconds: Int64 = 30_000
     /// A disagreement is forgotten after this long without a handshake. Rejected peers reconnect after 5 s.
-    private static let silenceMilliseconds: Int64 = 20_000
+    private static let disagreementTimeoutMilliseconds: Int64 = 20_000
 
     /// The result of comparing this time with the one in another peer's hello.
-    package enum Verdict: Hashable, Sendable {
+    package enum HandshakeResult: Hashable, Sendable {
         /// The times agree, possibly because this peer has moved forwards.
         case accepted
         /// The times disagree, so the peers cannot work together for now.
-        case refused
-        /// This peer must move backwards, by calling ``startOver(at:)``.
-        case startsOver
+        case rejected
+        /// This peer must move backwards, by calling ``restart(at:)``.
+        case mustRestart
     }
 
     private var hybrid = HybridLogicalClock()
@@ -36,8 +36,8 @@ package struct ClusterTime: Sendable {
     /// When this time last advanced towards another peer's, in monotonic milliseconds.
     private var followedAt: Int64
     /// The peer that disagrees, and when it first and last did so, in monotonic milliseconds.
-    private var doubt: (peer: PeerID, since: Int64, last: Int64)?
-    /// The offset that `startOver(at:)` will adopt.
+    private var disagreement: (peer: PeerID, since: Int64, last: Int64)?
+    /// The offset that `restart(at:)` will adopt.
     private var nextOffset: Int64?
 
     package init(now nanoseconds: Int64, wallMilliseconds: UInt64, ageMilliseconds: Int64 = 0) {
@@ -68,7 +68,7 @@ package struct ClusterTime: Sendable {
     // MARK: Other peers
 
     /// Returns this time's weight in a disagreement. It is the number of peers that share the time, or 0 for a newcomer that is alone.
-    /// - Parameter members: The number of peers seen within ``heardNanoseconds``, including this one, or 0 for an observer.
+    /// - Parameter members: The number of peers seen within ``recentContactNanoseconds``, including this one, or 0 for an observer.
     package func weight(members: Int, at now: Int64) -> Int {
         members == 1 && now / 1_000_000 &- startedAt < Self.newcomerMilliseconds ? 0 : members
     }
@@ -78,7 +78,7 @@ package struct ClusterTime: Sendable {
     /// A peer that is behind catches up by at most 0.1 % of the elapsed time. That exceeds normal drift, but a fast clock cannot drag the
     /// cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
     /// - Returns: `false` if the reading is too far ahead. Nothing has changed then.
-    package mutating func hear(_ reading: UInt64, at now: Int64) -> Bool {
+    package mutating func merge(_ reading: UInt64, at now: Int64) -> Bool {
         let local = milliseconds(at: now), milliseconds = now / 1_000_000
         guard hybrid.merge(reading, wallMilliseconds: local, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
         let ahead = Int64(clamping: HybridLogicalClock.milliseconds(of: reading)) &- Int64(clamping: local)
@@ -93,13 +93,13 @@ package struct ClusterTime: Sendable {
     ///   - members: The member count, as for ``weight(members:at:)``.
     ///   - delay: The longest time that the hello may have been in transit, in milliseconds.
     ///   - wall: Returns this machine's wall-clock time, in milliseconds since 1970.
-    package mutating func meet(
+    package mutating func handleHello(
         _ peer: PeerID, _ reading: UInt64, weight theirWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
-    ) -> Verdict {
+    ) -> HandshakeResult {
         let local = milliseconds(at: now), remote = HybridLogicalClock.milliseconds(of: reading), own = weight(members: members, at: now)
         let isAhead = Self.isApart(remote, above: local), isBehind = Self.isApart(local, above: remote &+ delay)
         guard remote > 0, isAhead || isBehind else {
-            _ = hear(reading, at: now)
+            _ = merge(reading, at: now)
             return .accepted
         }
         func wallAgrees() -> Bool {
@@ -108,41 +108,41 @@ package struct ClusterTime: Sendable {
         }
         if own == 0 {
             // Between two newcomers, the one that is behind yields, because moving forwards loses nothing.
-            if theirWeight > 0 || isAhead { return giveWay(to: remote, at: now) }
-        } else if contradictsForLong(peer, at: now), theirWeight > own || theirWeight == own && wallAgrees() {
-            return giveWay(to: remote, at: now)
+            if theirWeight > 0 || isAhead { return adoptTime(to: remote, at: now) }
+        } else if hasPersistentDisagreement(peer, at: now), theirWeight > own || theirWeight == own && wallAgrees() {
+            return adoptTime(to: remote, at: now)
         }
         // A newcomer that is behind will move forwards when it reads this peer's hello.
-        return theirWeight == 0 && isBehind ? .accepted : .refused
+        return theirWeight == 0 && isBehind ? .accepted : .rejected
     }
 
     /// Adopts the earlier time that this peer has yielded to. The peer must have a new ID and an empty store.
     /// - Returns: Whether there was such a time. If so, new readings may be lower than earlier ones.
-    package mutating func startOver(at now: Int64) -> Bool {
+    package mutating func restart(at now: Int64) -> Bool {
         guard let nextOffset else { return false }
         self = ClusterTime(offset: nextOffset, startedAt: startedAt, now: now / 1_000_000)
         return true
     }
 
-    private mutating func giveWay(to remote: UInt64, at now: Int64) -> Verdict {
+    private mutating func adoptTime(to remote: UInt64, at now: Int64) -> HandshakeResult {
         let offset = Int64(clamping: remote) &- now / 1_000_000
         guard offset > self.offset else {
             nextOffset = offset
-            return .startsOver
+            return .mustRestart
         }
         self.offset = offset
         return .accepted
     }
 
-    private mutating func contradictsForLong(_ peer: PeerID, at nanoseconds: Int64) -> Bool {
+    private mutating func hasPersistentDisagreement(_ peer: PeerID, at nanoseconds: Int64) -> Bool {
         let now = nanoseconds / 1_000_000
-        guard let doubt, now &- doubt.last <= Self.silenceMilliseconds else {
-            self.doubt = (peer, now, now)
+        guard let disagreement, now &- disagreement.last <= Self.disagreementTimeoutMilliseconds else {
+            self.disagreement = (peer, now, now)
             return false
         }
-        guard doubt.peer == peer else { return false }
-        self.doubt?.last = now
-        return now &- doubt.since >= Self.doubtMilliseconds
+        guard disagreement.peer == peer else { return false }
+        self.disagreement?.last = now
+        return now &- disagreement.since >= Self.disagreementMilliseconds
     }
 
     private static func isApart(_ one: UInt64, above other: UInt64) -> Bool { one > other && one - other > offsetMillisecondsMax }

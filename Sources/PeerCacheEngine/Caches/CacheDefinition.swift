@@ -27,13 +27,13 @@ package protocol CacheSettings: Sendable {
     var copies: Int { get }
     var ackedBy: Int { get }
     var scheme: QuorumScheme? { get }
-    var nearLife: Duration { get }
+    var effectiveNearFor: Duration { get }
     var nearSampling: Int { get }
     var sharesObjects: Bool { get }
     var loadTimeout: Duration { get }
     var refreshAt: Double? { get }
     var staleFor: Duration { get }
-    var afterlife: UInt32 { get }
+    var staleWindowTicks: UInt32 { get }
     var softTimeout: Duration? { get }
     var absentFor: Duration { get }
     var sourceLag: Duration { get }

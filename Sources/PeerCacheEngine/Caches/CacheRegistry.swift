@@ -7,7 +7,7 @@ package final class CacheRegistry: Sendable {
         var byName: [String: UntypedCache] = [:]
         /// The valid caches by the public hash of their name, for requests that carry the name as bytes.
         var byHash: [UInt64: UntypedCache] = [:]
-        var problem: (any Error)?
+        var firstError: (any Error)?
         /// Caches that may still be in use although they have been replaced or their peer has been released.
         var released: [ReleasedCache] = []
 
@@ -24,7 +24,7 @@ package final class CacheRegistry: Sendable {
     private let state = Lock(State())
 
     /// The error of the first registration that has failed.
-    package var problem: (any Error)? { state.withLock { $0.problem } }
+    package var firstError: (any Error)? { state.withLock { $0.firstError } }
     /// The valid caches, in the order of their registration.
     package var all: [UntypedCache] { state.withLock { $0.all } }
     /// Use this only for lookups, because its order is not deterministic.
@@ -40,7 +40,7 @@ package final class CacheRegistry: Sendable {
         return cache
     }
 
-    package func noteProblem(_ problem: any Error) { state.withLock { $0.problem = $0.problem ?? problem } }
+    package func recordError(_ problem: any Error) { state.withLock { $0.firstError = $0.firstError ?? problem } }
 
     /// Returns the cache with this name if its types match, and otherwise adds one. A cache without types, or one that only other peers
     /// have registered, is replaced.
@@ -61,7 +61,7 @@ package final class CacheRegistry: Sendable {
                 cache.adopt(keysAreSecret: replaced.keysAreSecret, throwsIfUnreachable: replaced.throwsIfUnreachable)
             }
             if let failure = cache.failure {
-                state.problem = state.problem ?? failure
+                state.firstError = state.firstError ?? failure
                 return (cache, false)
             }
             if let position = state.all.firstIndex(where: { $0.index == cache.index }) {

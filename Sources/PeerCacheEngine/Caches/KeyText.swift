@@ -17,7 +17,7 @@ package struct KeyText: CustomStringConvertible {
         // Truncation may have split a UTF-8 sequence, so drop up to three more bytes.
         for trimmed in 0..<(shown.count < bytes.count ? 4 : 1) {
             guard let text = String(validating: shown.dropLast(trimmed), as: UTF8.self) else { continue }
-            return text.isForPeople ? text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() : nil
+            return text.isPrintable ? text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() : nil
         }
         return nil
     }
@@ -25,7 +25,7 @@ package struct KeyText: CustomStringConvertible {
 
 extension String {
     /// Whether the only control characters are line breaks and tabs. This rules out binary numbers and IDs that happen to be valid UTF-8.
-    package var isForPeople: Bool {
+    package var isPrintable: Bool {
         unicodeScalars.allSatisfy { 0x20..<0x7F ~= $0.value || $0.value >= 0xA0 || [0x09, 0x0A, 0x0D].contains($0.value) }
     }
 }

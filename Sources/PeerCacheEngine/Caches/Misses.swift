@@ -1,5 +1,5 @@
 extension WireMiss {
-    init(_ cause: KeyFate) {
+    init(_ cause: RemovalCause) {
         self =
             switch cause {
             case .expired: .expired
@@ -24,13 +24,13 @@ extension WireMiss {
 
 extension UntypedCache {
     /// Returns how and when the key's previous entry left the local store. This is a single lookup under the store's lock.
-    func past(_ key: HashedKey) -> KeyPast? {
-        key.withView { store.past(id(key.hash), $0.bytes.bytes, now: freshness(at: cluster.clock.tick())) }
+    func removalRecord(_ key: HashedKey) -> RemovalRecord? {
+        key.withView { store.lastRemoval(id(key.hash), $0.bytes.bytes, now: freshness(at: cluster.clock.tick())) }
     }
 
     /// Returns the reason for a miss on a key that this peer owns.
     package func missReason(_ key: HashedKey) -> WireMiss {
-        if let removal = past(key) { return WireMiss(removal.fate) }
+        if let removal = removalRecord(key) { return WireMiss(removal.cause) }
         return lostOwners.covers(key.slot, copies: options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
     }
 
@@ -38,18 +38,18 @@ extension UntypedCache {
     /// - Parameters:
     ///   - source: Either `loaded` or `absent`.
     ///   - reported: The reason given by the owner or the codec. If `nil`, it comes from the local store or from the ``trail``.
-    func missed(_ key: HashedKey, _ source: ValueSource, _ reported: WireMiss?) {
+    func recordMiss(_ key: HashedKey, _ source: ValueSource, _ reported: WireMiss?) {
         let reason = reported ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : trail.lastMiss(key.hash))
         counters.add(reason?.counter ?? .missedUntold)
-        trail.note(key.hash, source, reason)
+        trail.record(key.hash, source, reason)
     }
 
     /// Returns the key's local metadata, for `explain` and for checking sampled near-cache hits.
     package func inspect(_ key: HashedKey) -> Inspection {
-        let info = key.withView(heldInfo).flatMap { cluster.isOver($0.expiry) ? nil : $0 }
+        let info = key.withView(storedInfo).flatMap { cluster.hasExpired($0.expiry) ? nil : $0 }
         if let info, !info.isTombstone { return .stored(info.stamp, ttlMilliseconds: millisecondsLeft(info)) }
         let now = cluster.milliseconds
-        let age = past(key).map { removal in
+        let age = removalRecord(key).map { removal in
             removal.stamp.map { now - min(now, $0.milliseconds) } ?? UInt64(max(0, removal.at.distance(to: Tick(milliseconds: now))))
                 * Tick.milliseconds
         }
@@ -58,7 +58,7 @@ extension UntypedCache {
 }
 
 /// Tracks which slots have recently lost all of their replicas, so that misses on their keys can be reported as `ownerLost`.
-final class LostOwners: Sendable {
+final class LostSlotTracker: Sendable {
     private struct State: Sendable {
         /// The peers that died, each with the time at which its record expires, in milliseconds since 1970.
         var dead: [PeerID: UInt64] = [:]
@@ -77,7 +77,7 @@ final class LostOwners: Sendable {
 
     /// Records the peers that are dead in a new member list but were placed in the previous one.
     /// - Parameter now: The current time, in milliseconds since 1970.
-    func follow(_ view: MembershipView, after before: Routing, now: UInt64) {
+    func update(_ view: MembershipView, after before: Routing, now: UInt64) {
         let placed = Set(before.view?.placed.map(\.id) ?? [])
         let newlyDead = view.members.filter { $0.status == .dead && placed.contains($0.record.id) }.map(\.record.id)
         if newlyDead.isEmpty { return }

@@ -23,17 +23,19 @@ extension UntypedCache {
     private func page(from cursor: Int, _ routing: Routing, _ deadline: Deadline) async throws -> (keys: [[UInt8]], next: Int?)? {
         // In strict caches no single peer knows all keys of a slot.
         let first = WireListing(next: cursor, slots: scheme == nil ? SlotSet() : SlotSet(Slot.all))
-        guard let answers = try await ask(first, routing, deadline, silentMax: scheme.map { $0.copies - $0.readFrom } ?? 0) else {
+        guard let answers = try await queryMembers(first, routing, deadline, maxUnresponsive: scheme.map { $0.copies - $0.readFrom } ?? 0)
+        else {
             return nil
         }
         var page = Page(cursor)
         for answer in answers { page.add(answer, secret) }
-        let incomplete = page.doubtful
+        let incomplete = page.incompleteSlots
         if !incomplete.isEmpty {
             // Some slots are being transferred, and a former replica keeps such a slot until the new one is complete. Two passes therefore
             // find every key: either the former replica lists it in the first pass, or the new one does in the second.
             for _ in 0..<2 {
-                guard let more = try await ask(WireListing(next: cursor, slots: incomplete), routing, deadline, silentMax: 0) else {
+                guard let more = try await queryMembers(WireListing(next: cursor, slots: incomplete), routing, deadline, maxUnresponsive: 0)
+                else {
                     return nil
                 }
                 for answer in more { page.add(answer, secret, counts: false) }
@@ -52,7 +54,7 @@ extension UntypedCache {
         if !open.isEmpty {
             let candidates = open
             for (position, isCached) in try await loadMany(
-                count: candidates.count, { try await self.consistency.readHeld(candidates[$0]) != nil })
+                count: candidates.count, { try await self.consistency.readCached(candidates[$0]) != nil })
             where isCached {
                 keys.append(candidates[position].bytes)
             }
@@ -64,7 +66,7 @@ extension UntypedCache {
     private struct Page {
         private let first: Int
         private(set) var next = BucketIndex.count
-        private(set) var doubtful = SlotSet()
+        private(set) var incompleteSlots = SlotSet()
         /// The listed keys, each with the number of members that listed it.
         private(set) var keys: [[UInt8]: (hash: UInt64, count: Int)] = [:]
 
@@ -73,7 +75,7 @@ extension UntypedCache {
         mutating func add(_ listing: WireListing, _ secret: HashSecret, counts: Bool = true) {
             // Advance by at least one bucket, so that a member that makes no progress cannot cause an endless loop.
             next = min(next, max(first + 1, listing.next))
-            doubtful.formUnion(listing.slots)
+            incompleteSlots.formUnion(listing.slots)
             listing.keys.withUnsafeBytes { bytes in
                 guard let listed = WireKeys(bytes, countMax: .max) else { return }
                 for key in listed { keys[Array(key), default: (secret.hash(key), 0)].count += counts ? 1 : 0 }
@@ -81,26 +83,30 @@ extension UntypedCache {
         }
     }
 
-    /// Queries all present members, including this one. Returns `nil` if more than `silentMax` do not respond under this placement.
-    private func ask(_ wanted: WireListing, _ routing: Routing, _ deadline: Deadline, silentMax: Int) async throws -> [WireListing]? {
+    /// Queries all present members, including this one. Returns `nil` if more than `maxUnresponsive` do not respond under this placement.
+    private func queryMembers(_ wanted: WireListing, _ routing: Routing, _ deadline: Deadline, maxUnresponsive: Int) async throws
+        -> [WireListing]?
+    {
         let value = wanted.bytes
         return try await withThrowingTaskGroup(of: WireListing?.self) { group in
-            for member in routing.present { group.addTask { try await self.ask(member, value, routing.digest, deadline) } }
+            for member in routing.reachableMembers {
+                group.addTask { try await self.queryMembers(member, value, routing.digest, deadline) }
+            }
             var answers: [WireListing] = [], unresponsiveCount = 0
             if !cluster.isObserver {
                 if let own = listing(wanted, placement: routing.digest) { answers.append(own) } else { unresponsiveCount += 1 }
             }
             for try await answer in group { if let answer { answers.append(answer) } else { unresponsiveCount += 1 } }
-            return unresponsiveCount > silentMax || answers.isEmpty ? nil : answers
+            return unresponsiveCount > maxUnresponsive || answers.isEmpty ? nil : answers
         }
     }
 
-    private func ask(_ member: PeerID, _ value: [UInt8], _ placement: UInt64, _ deadline: Deadline) async throws -> WireListing? {
-        let response = await cluster.call(member, message(.listKeys(placement: placement), body: value), patience: Patience(deadline))
+    private func queryMembers(_ member: PeerID, _ value: [UInt8], _ placement: UInt64, _ deadline: Deadline) async throws -> WireListing? {
+        let response = await cluster.call(member, message(.listKeys(placement: placement), body: value), timeout: RequestTimeout(deadline))
         switch response {
         case .body(let body): return body.withUnsafeReadableBytes { try? WireListing($0) }
         case .noLoader: return WireListing(next: BucketIndex.count)  // The member does not know the cache, so it has stored nothing.
-        case .refused(.unsupported), .refused(.incompatible), .unanswered(.cancelled), .unanswered(.overloaded):
+        case .rejected(.unsupported), .rejected(.incompatible), .unanswered(.cancelled), .unanswered(.overloaded):
             throw error(of: response, from: member)
         default: return nil
         }
@@ -112,12 +118,12 @@ extension UntypedCache {
         guard routing.digest == placement else { return nil }
         let copies = scheme?.copies ?? 1
         let incomplete = Slot.all.filter { slot in
-            guard routing.isHolder(slot, copies: copies) else { return false }
+            guard routing.isReplica(slot, copies: copies) else { return false }
             return votes.map { !$0.contains(slot, placement: placement) } ?? (replicator.availability(of: slot) != .owner)
         }
         let listing = store.keys(
             of: index, from: wanted.next, now: freshness(at: cluster.clock.tick()),
-            isWanted: { slot in wanted.slots.isEmpty ? routing.isHolder(slot, copies: 1) : wanted.slots.contains(slot) },
+            isWanted: { slot in wanted.slots.isEmpty ? routing.isReplica(slot, copies: 1) : wanted.slots.contains(slot) },
             incomplete: SlotSet(incomplete))
         return cluster.routing.digest == placement ? listing : nil
     }
@@ -127,8 +133,8 @@ extension CacheRequest {
     /// Serves a listing request off the event loop, because it may scan thousands of buckets. The placement must match the caller's,
     /// because two peers that each consider the other to be a slot's owner would both omit the slot.
     func listKeys(under placement: UInt64) {
-        guard let wanted = try? WireListing(message.body) else { return reply.refuse(.malformed) }
-        callers.beside(reply.connection) { [cache, reply] in
+        guard let wanted = try? WireListing(message.body) else { return reply.reject(.malformed) }
+        callers.offload(reply.connection) { [cache, reply] in
             reply.send(cache.listing(wanted, placement: placement).map { .body(ByteBuffer(bytes: $0.bytes)) } ?? cache.cluster.notOwner)
         }
     }

@@ -3,11 +3,11 @@ extension UntypedCache {
     // MARK: Reading
 
     /// Returns the time to pass to the store so that it treats values in their stale window as expired.
-    func freshness(at now: Tick) -> Tick { now.later(by: afterlife) }
+    func freshness(at now: Tick) -> Tick { now.later(by: staleWindow) }
 
     /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` may run under the store's lock,
     /// so it must not call the store. This method is not generic, because that would make it four times slower.
-    package func visitHeld(
+    package func visitStored(
         _ key: KeyView, upTo limit: Int = .max, orExpired: Bool = false, withTags: Bool = false, _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
         let now = orExpired ? cluster.clock.tick() : freshness(at: cluster.clock.tick())
@@ -16,11 +16,11 @@ extension UntypedCache {
 
     /// Returns a copy of the value in the local store.
     /// - Parameter orExpired: Whether to also return an expired value that is still in its stale window. Its remaining TTL is zero.
-    package func held(_ key: HashedKey, orExpired: Bool = false) -> Found? {
-        var found: Found?
+    package func storedValue(_ key: HashedKey, orExpired: Bool = false) -> FoundValue? {
+        var found: FoundValue?
         var large = 0
         _ = key.withView { key in
-            visitHeld(key, upTo: WireLimits.chunkBytes, orExpired: orExpired, withTags: true) { info, content in
+            visitStored(key, upTo: WireLimits.chunkBytes, orExpired: orExpired, withTags: true) { info, content in
                 guard content.byteCount == info.tagBytes + info.valueBytes else { return large = info.valueBytes }
                 content.withUnsafeBytes { content in
                     let (tags, value) = info.split(content)
@@ -28,19 +28,19 @@ extension UntypedCache {
                 }
             }
         }
-        return large > 0 ? heldLarge(key, byteCount: large, orExpired: orExpired) : found
+        return large > 0 ? storedLargeValue(key, byteCount: large, orExpired: orExpired) : found
     }
 
-    private func found(_ bytes: ByteBuffer, _ tags: ValueTags, _ info: EntryInfo) -> Found {
-        Found(bytes: bytes, stamp: info.stamp, ttlMilliseconds: millisecondsLeft(info), source: .own, tags: tags)
+    private func found(_ bytes: ByteBuffer, _ tags: ValueTags, _ info: EntryInfo) -> FoundValue {
+        FoundValue(bytes: bytes, stamp: info.stamp, ttlMilliseconds: millisecondsLeft(info), source: .own, tags: tags)
     }
 
     /// Returns the entry's remaining TTL, rounded down, or `nil` if it does not expire.
-    package func millisecondsLeft(_ info: EntryInfo) -> UInt64? { cluster.millisecondsLeft(info.fresh(afterlife).expiry) }
+    package func millisecondsLeft(_ info: EntryInfo) -> UInt64? { cluster.millisecondsLeft(info.withoutStaleWindow(staleWindow).expiry) }
 
     /// Like ``held(_:)`` for a large value, which is copied once, directly into its final buffer.
     /// - Parameter byteCount: The size of the value when it was last seen.
-    func heldLarge(_ key: HashedKey, byteCount: Int, orExpired: Bool = false) -> Found? {
+    func storedLargeValue(_ key: HashedKey, byteCount: Int, orExpired: Bool = false) -> FoundValue? {
         var byteCount = byteCount
         // Retry if a larger value replaces this one before it is copied.
         for _ in 0..<3 {
@@ -65,15 +65,15 @@ extension UntypedCache {
     }
 
     /// Returns the metadata of the key's entry, which may be a tombstone.
-    package func heldInfo(_ key: KeyView) -> EntryInfo? { store.held(id(key.hash), key.bytes.bytes) }
+    package func storedInfo(_ key: KeyView) -> EntryInfo? { store.entryInfo(id(key.hash), key.bytes.bytes) }
 
     /// Returns the key's latest known stamp, which is the stamp of its entry, or the eviction watermark if it has none.
-    package func guardStamp(_ key: KeyView) -> Stamp { store.guardStamp(id(key.hash), key.bytes.bytes) }
+    package func latestKnownStamp(_ key: KeyView) -> Stamp { store.latestKnownStamp(id(key.hash), key.bytes.bytes) }
 
-    package func guardStamp(_ key: HashedKey) -> Stamp { key.withView(guardStamp) }
+    package func guardStamp(_ key: HashedKey) -> Stamp { key.withView(latestKnownStamp) }
 
     /// Returns the value's source version, or 0 if the cache is not versioned.
-    package func version(of found: Found) -> UInt64 {
+    package func version(of found: FoundValue) -> UInt64 {
         types.isVersioned ? found.bytes.withUnsafeReadableBytes { SourceVersion.read($0) } ?? 0 : 0
     }
 
@@ -110,18 +110,18 @@ extension UntypedCache {
 
     /// Stores a value from another replica under its original stamp. Returns `false` if this peer has or had a newer entry.
     @discardableResult
-    func takeIn(_ found: Found, as key: HashedKey) -> Bool { takeIn(found, as: key, ttl: ttl(of: found)) }
+    func applyReplicated(_ found: FoundValue, as key: HashedKey) -> Bool { applyReplicated(found, as: key, ttl: ttl(of: found)) }
 
     /// - Parameter ttl: The value's TTL, measured from its stamp.
     @discardableResult
-    func takeIn(_ found: Found, as key: HashedKey, ttl: Duration?) -> Bool {
+    func applyReplicated(_ found: FoundValue, as key: HashedKey, ttl: Duration?) -> Bool {
         return key.withView { key in
             Content.value(found.bytes, ttl: ttl, isFill: false, tags: found.tags).withView { apply($0, to: key, stamp: found.stamp) }
         } == .stored
     }
 
     /// Returns the value's TTL measured from its stamp, instead of from now.
-    package func ttl(of found: Found) -> Duration? {
+    package func ttl(of found: FoundValue) -> Duration? {
         let age = cluster.ageMilliseconds(of: found.stamp)
         return found.ttlMilliseconds.map { Duration(milliseconds: $0.addingReportingOverflow(age).partialValue) }
     }
@@ -147,30 +147,30 @@ extension UntypedCache {
     /// Returns the stamp below which a write invalidates near-cache entries. In a versioned cache, a write can replace an entry that has a
     /// higher stamp. The eviction watermark then covers that entry.
     package func nearLimit(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
-        types.isVersioned ? max(stamp, store.floor(of: BucketIndex(hash: hash))) : stamp
+        types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
     }
 
     // MARK: Other peers' near caches
 
     /// Registers `other` as a reader that may keep the key's value, as of `stamp`, in its near cache.
     /// - Returns: The invalidation sequence number for the response, or 0 if the value must not be near-cached.
-    private func share(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
+    private func registerReader(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         guard keepsNear, scheme != nil || replicator.isServing(hash) else { return 0 }
-        return coherence.share(hash, stamp, with: other, nearFor: options.nearLife)
+        return coherence.registerReader(hash, stamp, with: other, nearFor: options.effectiveNearFor)
     }
 
-    /// Like ``visitHeld(_:upTo:orExpired:withTags:_:)``, but for a response to another peer. `body` also receives the invalidation sequence
+    /// Like ``visitStored(_:upTo:orExpired:withTags:_:)``, but for a response to another peer. `body` also receives the invalidation sequence
     /// number for the response, which is 0 if the value must not be near-cached.
     /// - Parameter reader: The peer to register for invalidations, or `nil` if it does not want a near-cache entry.
-    package func visitHeld(
+    package func visitStored(
         _ key: KeyView, upTo limit: Int, for reader: PeerID?, now: Tick, orExpired: Bool = false, withTags: Bool = false,
         _ body: (EntryInfo, RawSpan, UInt64) -> Void
     ) -> Bool {
         var registration: (stamp: Stamp, near: UInt64)?
         // The content is read without the store's lock, so register the reader first. Any later write then sends it an invalidation. A
         // write between the two steps is detected by comparing the stamps.
-        if let reader, let info = heldInfo(key), !info.isTombstone, info.valueBytes <= limit {
-            registration = (info.stamp, share(key.hash, info.stamp, with: reader))
+        if let reader, let info = storedInfo(key), !info.isTombstone, info.valueBytes <= limit {
+            registration = (info.stamp, registerReader(key.hash, info.stamp, with: reader))
         }
         return store.visit(
             id(key.hash), key.bytes.bytes, now: orExpired ? now : freshness(at: now), upTo: limit, withTags: withTags
@@ -181,7 +181,7 @@ extension UntypedCache {
 
     /// Registers a reader for a value that was already read without the store's lock. Returns 0 if the value has since been replaced.
     func share(_ key: HashedKey, _ stamp: Stamp, with other: PeerID) -> UInt64 {
-        let number = share(key.hash, stamp, with: other)
+        let number = registerReader(key.hash, stamp, with: other)
         return guardStamp(key) == stamp ? number : 0
     }
 

@@ -12,7 +12,7 @@ package final class UntypedCache: Sendable {
     package let links: CacheLinks
     let tagForwarder: TagRemovalForwarder
     package let hotKeys: HotKeys
-    let lostOwners: LostOwners
+    let lostOwners: LostSlotTracker
 
     package let name: String
     package let nameBytes: [UInt8]
@@ -31,20 +31,20 @@ package final class UntypedCache: Sendable {
     /// The slots on which this peer votes if the cache is strict, or `nil` for a primary-backup cache.
     package let votes: (any Votes)?
     package let counters = StripedCounters<CacheCounter>()
-    /// Counts failed operations by error code. See ``failed(_:)``.
+    /// Counts failed operations by error code. See ``recordFailure(_:)``.
     package let errors = StripedCounters<ErrorKind>()
     package let metrics: CacheMetrics
-    package let trail = ReadTrail()
+    package let trail = ReadHistory()
     let sampler: NearSampler
     /// The stale window: the number of ticks for which a value is kept after it expires.
-    package let afterlife: UInt32
+    package let staleWindow: UInt32
     /// The point in a value's lifetime after which a read triggers a refresh, or `nil` if values are not refreshed.
     let refreshPoint: RefreshPoint?
     package let jitter: Jitter
     /// Whether a stored result, such as a stale value or a cached absence, may be returned instead of the loader's result.
-    let recalls: Bool
+    let mayServeStale: Bool
     /// The timeout for requests that may run a loader on another peer.
-    package let loadPatience: Patience
+    package let remoteLoadTimeout: RequestTimeout
     let hasWarnedOfSize = Atomic(false), hasWarnedOfTags = Atomic(false)
     /// The number of reads that returned a miss because no replica of the key responded.
     package let unansweredReads = Atomic(0)
@@ -66,7 +66,7 @@ package final class UntypedCache: Sendable {
         _ definition: CacheDefinition, cluster: Cluster, store: ByteStore, coherence: NearCoherence, replicator: Replicator,
         writes: WriteTracking,
         pendingRemovals: PendingRemovals, links: CacheLinks, tagForwarder: TagRemovalForwarder, loaders: TaskOwner, loadsMax: Int,
-        hotKeys: HotKeys, lostOwners: LostOwners
+        hotKeys: HotKeys, lostOwners: LostSlotTracker
     ) {
         (self.cluster, self.store, near, self.coherence, self.replicator) = (cluster, store, coherence.near, coherence, replicator)
         (self.writes, self.pendingRemovals, self.links, self.tagForwarder) = (writes, pendingRemovals, links, tagForwarder)
@@ -77,14 +77,16 @@ package final class UntypedCache: Sendable {
         (types, typeFingerprint, secret) = (definition.types, definition.types.fingerprint, definition.secret)
         (loader, failure, votes, metrics) = (definition.loader, definition.failure, definition.votes, definition.metrics)
         (backingStore, observers, hasLaggingSource) = (definition.backingStore, definition.observers, definition.hasLaggingSource)
-        keepsNear = failure == nil && options.nearLife > .zero
+        keepsNear = failure == nil && options.effectiveNearFor > .zero
         copiesObjects = types.hasObjects && !options.sharesObjects
-        afterlife = options.afterlife
+        staleWindow = options.staleWindowTicks
         refreshPoint = loader == nil ? nil : options.refreshAt.map { RefreshPoint($0) }
         jitter = Jitter(options.ttlJitter)
-        recalls = loader.map { $0.decides || options.afterlife > 0 || options.refreshAt != nil || options.absentFor > .zero } ?? false
+        mayServeStale =
+            loader.map { $0.returnsLoaded || options.staleWindowTicks > 0 || options.refreshAt != nil || options.absentFor > .zero }
+            ?? false
         sampler = NearSampler(clock: cluster.clock)
-        loadPatience = Patience(max(cluster.requestTimeout, options.loadTimeout + .seconds(1)))
+        remoteLoadTimeout = RequestTimeout(max(cluster.requestTimeout, options.loadTimeout + .seconds(1)))
         let makeFlight = { [counters] in
             SingleFlight(
                 cache: definition.name, timeout: options.loadTimeout, loadsMax: loadsMax, loaders: loaders, timers: cluster.tasks,
@@ -109,19 +111,19 @@ package final class UntypedCache: Sendable {
     var isReloadable: Bool { loader != nil || hasStoredLoadedValue.load(ordering: .relaxed) || counters.value(.loads) > 0 }
 
     /// Whether the loader or the backing store may have a value that no peer has.
-    var maySupply: Bool { loader != nil || backingStore != nil }
+    var hasDataSource: Bool { loader != nil || backingStore != nil }
 
     /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
     package var scheme: QuorumScheme? { votes?.scheme }
 
     /// The strategy for reads and writes. It refers back to this cache, so it is created on each use, which does not allocate.
-    package var consistency: any Consistency { if let votes { votes.strategy(for: self) } else { FastCache(cache: self) } }
+    package var consistency: any Consistency { if let votes { votes.strategy(for: self) } else { PrimaryBackupCache(cache: self) } }
 
     /// The owner-side operations of a primary-backup cache.
     package var owner: KeyOwner { KeyOwner(cache: self) }
 
     /// The owner-side operations that primary-backup and strict caches have in common.
-    package var holder: any KeyHolder { if let votes { votes.strategy(for: self) } else { owner } }
+    package var keyHolder: any KeyHolder { if let votes { votes.strategy(for: self) } else { owner } }
 
     package func hash(_ key: [UInt8]) -> UInt64 { key.withUnsafeBytes { secret.hash($0) } }
 
@@ -140,9 +142,9 @@ package final class UntypedCache: Sendable {
         switch source {
         case .own: counters.add(.ownHits)
         case .peer, .fallback: counters.add(.peerHits)
-        case .loaded, .absent, .near: return missed(key, source, reason)
+        case .loaded, .absent, .near: return recordMiss(key, source, reason)
         }
-        trail.note(key.hash, source)
+        trail.record(key.hash, source)
     }
 
     /// Called every 100 ms.
@@ -158,7 +160,7 @@ package final class UntypedCache: Sendable {
     /// Fails all callers that are waiting for a load, because ``tick()`` will no longer time them out. It also disables the near cache
     /// permanently, because this peer will receive no more invalidations.
     package func stop() {
-        near.raiseCacheFloor(index.value, to: Stamp(clock: .max, origin: 0))
+        near.raiseClearWatermark(index.value, to: Stamp(clock: .max, origin: 0))
         loads.stop()
         fallbackLoads.stop()
         updateQueue.stop()
@@ -176,7 +178,7 @@ extension UntypedCache {
         if let failure { throw failure }
         if cluster.life.isRunning { return .max }
         let deadline = cluster.makeDeadline().nanoseconds
-        try await cluster.life.started()
+        try await cluster.life.waitUntilStarted()
         // A peer that has only just started needs a few round trips to take over the key's slot.
         return max(deadline, ClusterClock.monotonicNanoseconds + 100_000_000)
     }
@@ -194,7 +196,7 @@ extension UntypedCache {
     func checkSize(_ value: ByteBuffer) throws {
         guard value.readableBytes <= cluster.valueBytesMax else {
             throw EngineError(
-                .valueTooLarge, "Cache \"\(name)\": the encoded value has \(value.readableBytes) bytes; \(cluster.valueLimit)")
+                .valueTooLarge, "Cache \"\(name)\": the encoded value has \(value.readableBytes) bytes; \(cluster.valueLimitDescription)")
         }
     }
 
@@ -205,7 +207,7 @@ extension UntypedCache {
 
     /// Returns whether the sender of a request uses the same types for this cache.
     /// - Parameter fingerprint: The fingerprint of the sender's types, or 0 if its cache is untyped.
-    package func takes(types fingerprint: UInt32) -> Bool {
+    package func acceptsFingerprint(types fingerprint: UInt32) -> Bool {
         fingerprint == 0 || typeFingerprint == 0 || fingerprint == typeFingerprint
     }
 }
@@ -219,7 +221,7 @@ struct TooManyLoads: Error, CustomStringConvertible {
 extension UntypedCache {
     /// Counts a failed operation by its error code, and returns the error for rethrowing. An error from the loader counts as `.loadFailed`,
     /// as it does for callers on other peers. Cancellation of the caller is not counted.
-    package func failed(_ error: any Error) -> any Error {
+    package func recordFailure(_ error: any Error) -> any Error {
         if error.coded?.underlying is TooManyLoads { counters.add(.loadsRefused) }
         if !(error is CancellationError && Task.isCancelled) { errors.add(error.coded?.kind ?? .loadFailed) }
         return error

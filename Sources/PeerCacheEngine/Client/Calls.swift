@@ -5,7 +5,7 @@ extension UntypedCache {
     }
 
     package enum Fetched {
-        case held(Found)
+        case held(FoundValue)
         /// The peer has no value. The stamp is the highest with which it evicted or removed the key.
         case absent(Stamp)
         /// The peer will never send the value, for example because its cache of that name has different types.
@@ -17,15 +17,16 @@ extension UntypedCache {
     /// - Parameters:
     ///   - orExpired: Whether to accept an expired value that is being kept for `staleFor`.
     ///   - onlyIfSmall: Whether a value that would be sent in chunks counts as absent.
-    package func fetch(_ key: HashedKey, from replica: PeerID, patience: Patience, orExpired: Bool = false, onlyIfSmall: Bool = false) async
+    package func fetch(_ key: HashedKey, from replica: PeerID, timeout: RequestTimeout, orExpired: Bool = false, onlyIfSmall: Bool = false)
+        async
         -> Fetched
     {
         switch await cluster.call(
-            replica, message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes), patience: patience)
+            replica, message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes), timeout: timeout)
         {
         case .value(let found, _, _) where cluster.clock.accepts(found.stamp): .held(found)
         case .absent(let known, _) where cluster.clock.accepts(known): .absent(known)
-        case .noLoader, .refused(.incompatible), .refused(.valueTooLarge): .refused
+        case .noLoader, .rejected(.incompatible), .rejected(.valueTooLarge): .refused
         default: .unknown
         }
     }
@@ -41,19 +42,19 @@ extension UntypedCache {
                     + "which is reserved for data in flight.")
         case .loadFailed(let text): EngineError(.loadFailed, "The loader of cache \"\(name)\" threw on peer \(other): \(text)")
         case .timedOut(let text): EngineError(.loadTimedOut, "On peer \(other): \(text)")
-        case .refused(.overloaded): EngineError(.overloaded, "Peer \(other) is overloaded.")
-        case .refused(.incompatible):
+        case .rejected(.overloaded): EngineError(.overloaded, "Peer \(other) is overloaded.")
+        case .rejected(.incompatible):
             EngineError(
                 .incompatibleCache,
                 "Cache \"\(name)\" (\(types)) has different types on peer \(other). Rename the new cache and set its `replaces`.")
-        case .refused(.unsupported):
+        case .rejected(.unsupported):
             EngineError(
                 .incompatibleCache, "Peer \(other) runs an older version of PeerCache that does not support this operation. Upgrade it.")
-        case .refused(.valueTooLarge): EngineError(.valueTooLarge, "Peer \(other) rejected the value as too large.")
+        case .rejected(.valueTooLarge): EngineError(.valueTooLarge, "Peer \(other) rejected the value as too large.")
         case .noLoader:
             EngineError(
                 .incompatibleCache, "Peer \(other) has not registered cache \"\(name)\". Register the same caches on all peers.")
-        case .refused(.shuttingDown): EngineError(.shuttingDown, "Peer \(other) is shutting down.")
+        case .rejected(.shuttingDown): EngineError(.shuttingDown, "Peer \(other) is shutting down.")
         default: EngineError(.peerUnreachable, "Unexpected response from peer \(other): \(response.status.map { "\($0)" } ?? "none").")
         }
     }

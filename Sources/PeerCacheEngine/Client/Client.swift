@@ -1,4 +1,4 @@
-// The caller's side of reads and writes. An operation enters at `UntypedCache`, continues in ``FastCache`` unless the cache is strict,
+// The caller's side of reads and writes. An operation enters at `UntypedCache`, continues in ``PrimaryBackupCache`` unless the cache is strict,
 // and ``KeyClient`` routes it to the key's owner. The owner's side is in `OwnerReads.swift` and `OwnerWrites.swift`.
 
 extension UntypedCache {
@@ -6,10 +6,10 @@ extension UntypedCache {
     ///
     /// - Parameter reason: The miss reason to record if the caller has rejected an earlier result.
     /// - Throws: The loader's error if it ran in this process, and otherwise ``EngineError`` or `CancellationError`.
-    package func read(_ key: HashedKey, after reason: WireMiss? = nil) async throws -> Found? {
-        let found: Found?
+    package func read(_ key: HashedKey, after reason: WireMiss? = nil) async throws -> FoundValue? {
+        let found: FoundValue?
         var reason = reason
-        switch try await outcome(key, offers: false) {
+        switch try await outcome(key, callerCanLoad: false) {
         case .found(let stored): found = stored
         // The owner has no loader, so it has granted the lease to this peer.
         case .lease(let lease):
@@ -22,7 +22,7 @@ extension UntypedCache {
 
     /// Reads a key for a caller that can load it itself, and that may therefore be granted the lease.
     package func readOrLease(_ key: HashedKey) async throws -> ReadOutcome {
-        let outcome = try await outcome(key, offers: true)
+        let outcome = try await outcome(key, callerCanLoad: true)
         switch outcome {
         case .found(let found): count(key, found?.source ?? .absent)
         case .lease(let lease): count(key, .loaded, lease.miss)
@@ -31,50 +31,50 @@ extension UntypedCache {
     }
 
     /// Reads a key without loading it. The result is not near-cached, because owners do not register such readers for invalidations.
-    package func readHeld(_ key: HashedKey) async throws -> Found? {
-        let found = try await readHeldUncounted(key)
+    package func readHeld(_ key: HashedKey) async throws -> FoundValue? {
+        let found = try await readCachedUncounted(key)
         count(key, found?.source ?? .absent)
         return found
     }
 
-    package func readHeldUncounted(_ key: HashedKey) async throws -> Found? {
+    package func readCachedUncounted(_ key: HashedKey) async throws -> FoundValue? {
         let isPending = pendingRemovals.covers(key, of: self), fence = invalidationFence(for: key)
-        var found = isPending ? nil : try await consistency.readHeld(key)
+        var found = isPending ? nil : try await consistency.readCached(key)
         if let value = found, isInvalidated(value, of: key, by: fence) { found = nil }
         found?.isCacheable = false
         return found
     }
 
-    private func outcome(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
-        if let nested = NestedBatchRead(self) { return try await nested.read(key, callerCanLoad: offers) }
-        return try await sharedOutcome(key, offers: offers)
+    private func outcome(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
+        if let nested = NestedBatchRead(self) { return try await nested.read(key, callerCanLoad: callerCanLoad) }
+        return try await sharedOutcome(key, callerCanLoad: callerCanLoad)
     }
 
     /// Reads a key, and shares its load with all other readers.
-    func sharedOutcome(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
+    func sharedOutcome(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         if !pendingRemovals.covers(key, of: self) {
-            let fence = invalidationFence(for: key), outcome = try await consistency.read(key, offers: offers)
+            let fence = invalidationFence(for: key), outcome = try await consistency.read(key, callerCanLoad: callerCanLoad)
             guard let value = outcome.value, isInvalidated(value, of: key, by: fence) else { return outcome }
-            if case .lease(let lease) = outcome { _ = await end(lease, of: key, .gone) }
+            if case .lease(let lease) = outcome { _ = await end(lease, of: key, .abandoned) }
         }
-        trail.note(key.hash, .absent)
-        return try await loadHere(key, offers: offers)
+        trail.record(key.hash, .absent)
+        return try await loadLocally(key, callerCanLoad: callerCanLoad)
     }
 
     /// Removes a value that cannot be decoded, and loads the key again.
-    package func replace(undecodable key: HashedKey) async throws -> Found? {
+    package func replace(undecodable key: HashedKey) async throws -> FoundValue? {
         // The tombstone supersedes the entry on all replicas, and the following load gets a still higher stamp.
         _ = try await consistency.write(.tombstone(), to: key)
         return try await read(key, after: .undecodable)
     }
 
     /// Writes a value. If it is too large, this removes the old value before throwing, so that reads do not return it as current.
-    package func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> Written {
+    package func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> WriteReceipt {
         let deadline = ClusterClock.monotonicNanoseconds + cluster.callTimeout
         do {
             try checkSize(value)
             counters.add(.sets)
-            let mark = pendingRemovals.mark
+            let mark = pendingRemovals.sequenceNumber
             let written = try await consistency.write(.value(value, ttl: ttl, isFill: false, tags: tags), to: key)
             pendingRemovals.forget(key, of: self, upTo: mark)
             return written
@@ -84,9 +84,9 @@ extension UntypedCache {
         }
     }
 
-    package func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> Written {
+    package func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> WriteReceipt {
         counters.add(.removes)
-        let mark = pendingRemovals.mark, written = try await consistency.write(.tombstone(version: version), to: key)
+        let mark = pendingRemovals.sequenceNumber, written = try await consistency.write(.tombstone(version: version), to: key)
         pendingRemovals.forget(key, of: self, upTo: mark)
         return written
     }
@@ -110,7 +110,7 @@ package struct KeyClient {
         _ kind: CallerOperation.Kind, _ hash: UInt64,
         _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
     ) async throws -> Result {
-        let timeout = cluster.requestPatience.nanoseconds
+        let timeout = cluster.defaultTimeout.nanoseconds
         var now = ClusterClock.monotonicNanoseconds
         var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit), event = CallerOperation.Event.begins
         let deadline = cluster.makeDeadline(at: operation.deadline)
@@ -119,32 +119,33 @@ package struct KeyClient {
             let routing = cluster.routing, owner = routing.owner(hash)
             let step = operation.next(after: event, owner: owner, now: now)
             switch step {
-            case .ask, .askCopies, .load:
+            case .ask, .askReplicas, .load:
                 digest = routing.digest
                 do {
                     switch try await attempt(step, routing, deadline) {
                     case .done(let result): return result
                     case .failed(let next, let error): (event, problem) = (next, error)
                     }
-                } catch { throw operation.isAmbiguous ? Self.unsure(error) : error }
+                } catch { throw operation.isAmbiguous ? Self.indeterminate(error) : error }
             case .wait(let other, let nanoseconds):
-                event = .waited(hasCome: await cluster.waitForPath(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds)))
+                event = .waited(
+                    wasSignalled: await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds)))
                 try Task.checkCancellation()
             case .fail:
-                let error: any Error = owner == nil ? nobodyOwns : problem ?? nobodyOwns
-                throw operation.isAmbiguous ? Self.unsure(error) : error
+                let error: any Error = owner == nil ? noOwnerError : problem ?? noOwnerError
+                throw operation.isAmbiguous ? Self.indeterminate(error) : error
             }
             now = ClusterClock.monotonicNanoseconds
         }
     }
 
     /// Converts an error to `.indeterminate`, for a write whose earlier attempt may have taken effect.
-    package static func unsure(_ error: any Error) -> any Error {
+    package static func indeterminate(_ error: any Error) -> any Error {
         guard let kind = error.coded?.kind, kind != .indeterminate else { return error }
         return EngineError(.indeterminate, "An earlier attempt got no response and may have taken effect.", underlying: error)
     }
 
-    package var nobodyOwns: EngineError {
+    package var noOwnerError: EngineError {
         EngineError(
             .peerUnreachable,
             cluster.isObserver
@@ -162,7 +163,7 @@ package struct KeyClient {
 
 /// The caller's side of a primary-backup cache, in which a key's owner serves its reads and orders its writes
 /// (`Protocol.md, "Primary-backup caches"`). ``KeyOwner`` is the owner's side.
-package struct FastCache: Consistency {
+package struct PrimaryBackupCache: Consistency {
     package let cache: UntypedCache
     package var cluster: Cluster { cache.cluster }
     var client: KeyClient { KeyClient(cluster: cluster) }
@@ -172,40 +173,40 @@ package struct FastCache: Consistency {
 
 // MARK: Reads
 
-extension FastCache {
+extension PrimaryBackupCache {
     /// Reads a key at its owner. If the owner is unresponsive, this falls back on the other replicas and then on the local loader.
-    package func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
-        let kind = CallerOperation.Kind.read(loads: cache.loader != nil || offers, isPatient: !offers && needsAnswer)
+    package func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
+        let kind = CallerOperation.Kind.read(loads: cache.loader != nil || callerCanLoad, waitsForOwner: !callerCanLoad && requiresResponse)
         return try await client.run(kind, key.hash) { step, routing, deadline -> KeyClient.Attempt<ReadOutcome> in
             switch step {
-            case .ask(let owner) where owner == routing.me: return try await readHere(key, offers: offers)
-            case .ask(let owner): return try await read(key, at: owner, routing, offers: offers, deadline)
-            case .askCopies(let unresponsive):
-                if let found = try await readElsewhere(key, routing, silent: unresponsive, deadline: deadline) {
+            case .ask(let owner) where owner == routing.me: return try await readAsOwner(key, callerCanLoad: callerCanLoad)
+            case .ask(let owner): return try await read(key, at: owner, routing, callerCanLoad: callerCanLoad, deadline)
+            case .askReplicas(let unresponsive):
+                if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
                     return .done(.found(found))
                 }
-                return .failed(.heldNowhere(isReached: cluster.isReached(unresponsive)))
+                return .failed(.missedAtReplicas(isReached: cluster.isRecentlyConnected(unresponsive)))
             case .load, .wait, .fail:
-                if cluster.isObserver, cache.loader == nil, !offers, routing.placement.isEmpty { throw client.nobodyOwns }
-                cache.trail.note(key.hash, .absent, .ownerLost)
-                if !offers { try checkAnswered() }
-                return .done(try await loadHere(key, offers: offers))
+                if cluster.isObserver, cache.loader == nil, !callerCanLoad, routing.placement.isEmpty { throw client.noOwnerError }
+                cache.trail.record(key.hash, .absent, .ownerLost)
+                if !callerCanLoad { try checkAnswered() }
+                return .done(try await loadLocally(key, callerCanLoad: callerCanLoad))
             }
         }
     }
 
     /// Whether a read throws instead of returning a miss when no replica responds.
-    private var needsAnswer: Bool { cache.throwsIfUnreachable && cache.loader == nil }
+    private var requiresResponse: Bool { cache.throwsIfUnreachable && cache.loader == nil }
 
     /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
     private func checkAnswered() throws {
-        if needsAnswer { throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": no replica of the key responded.") }
+        if requiresResponse { throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": no replica of the key responded.") }
         if cache.loader == nil { cache.unansweredReads.add(1, ordering: .relaxed) }
     }
 
     /// Reads a key that this peer owns.
-    private func readHere(_ key: HashedKey, offers: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
-        switch cache.owner.read(key.hash, cluster.routing, offers: offers, lookUp: { cache.owner.held(key) }) {
+    private func readAsOwner(_ key: HashedKey, callerCanLoad: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
+        switch cache.owner.read(key.hash, cluster.routing, callerCanLoad: callerCanLoad, lookUp: { cache.owner.held(key) }) {
         case .found(let found): return .done(.found(found))
         case .absent: return .done(.found(nil))
         case .takingOver:
@@ -214,53 +215,57 @@ extension FastCache {
             }
             if let found { return .done(.found(found)) }
             fallthrough
-        case .refused: return notServing(canLoad: offers || cache.loader != nil)
-        case .later: break
+        case .refused: return notServing(canLoad: callerCanLoad || cache.loader != nil)
+        case .needsLoad: break
         }
-        let load = await cache.joinLoad(key, offers: offers)
-        if case .tooLong = load { return .done(try await cache.loadHere(key, offers: offers)) }
-        return try cache.result(of: load).map { .done($0) } ?? notServing(canLoad: offers || cache.loader != nil)
+        let load = await cache.joinLoad(key, callerCanLoad: callerCanLoad)
+        if case .tooLarge = load { return .done(try await cache.loadLocally(key, callerCanLoad: callerCanLoad)) }
+        return try cache.result(of: load).map { .done($0) } ?? notServing(canLoad: callerCanLoad || cache.loader != nil)
     }
 
     private func read(
-        _ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool, _ deadline: Deadline
+        _ key: HashedKey, at owner: PeerID, _ routing: Routing, callerCanLoad: Bool, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
-        let loader: Request.Loader = offers ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
+        let loader: Request.Loader = callerCanLoad ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
         // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
-        var callTimeout = cache.loadPatience
+        var callTimeout = cache.remoteLoadTimeout
         if loader == .owner { callTimeout.silenceDeadline = deadline.nanoseconds }
         let message = cache.message(.get(loadedBy: loader, keepsNear: cache.keepsNear), key: key.bytes)
-        let response = await cluster.call(owner, message, patience: callTimeout, leavesSilent: true)
-        cache.trail.note(key.hash, ifMissed: response)
+        let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
+        cache.trail.record(key.hash, ifMissed: response)
         switch response {
         case .value(var found, let nearNumber, _):
-            found.isCacheable = cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: owner)
+            found.isCacheable = cache.keepsNear && cache.coherence.mayCache(nearNumber, from: owner)
             return .done(.found(found))
         case .absent: return .done(.found(nil))
-        case .load(let number, let old, let miss): return .done(.lease(LoadLease(lender: .at(owner), number: number, old: old, miss: miss)))
+        case .load(let number, let old, let miss):
+            return .done(.lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss)))
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
         // An owner that is shutting down will soon have a successor.
-        case .refused(.shuttingDown) where needsAnswer && !offers: return .failed(.refused(isAgreed: true))
-        case .noLoader, .refused(.valueTooLarge), .refused(.shuttingDown): return .done(try await loadHere(key, offers: offers))
-        default: return .failed(.unanswered(try silence(response, of: owner)))
+        case .rejected(.shuttingDown) where requiresResponse && !callerCanLoad: return .failed(.refused(isAgreed: true))
+        case .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
+            return .done(try await loadLocally(key, callerCanLoad: callerCanLoad))
+        default: return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }
     }
 
     /// Reads a key with the first half of an update, because owners of all versions serve that request without loading.
-    package func readHeld(_ key: HashedKey) async throws -> Found? {
-        try await client.run(.read(loads: false, isPatient: needsAnswer), key.hash) {
-            step, routing, deadline -> KeyClient.Attempt<Found?> in
+    package func readCached(_ key: HashedKey) async throws -> FoundValue? {
+        try await client.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
+            step, routing, deadline -> KeyClient.Attempt<FoundValue?> in
             switch step {
             case .ask(let owner) where owner == routing.me:
-                guard let versioned = await cache.owner.look(at: key) else { return notServing() }
+                guard let versioned = await cache.owner.readForUpdate(at: key) else { return notServing() }
                 return .done(versioned.found)
             case .ask(let owner): return try await readHeld(key, at: owner, routing, deadline)
-            case .askCopies(let unresponsive):
-                if let found = try await readElsewhere(key, routing, silent: unresponsive, deadline: deadline) { return .done(found) }
-                return .failed(.heldNowhere(isReached: cluster.isReached(unresponsive)))
+            case .askReplicas(let unresponsive):
+                if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
+                    return .done(found)
+                }
+                return .failed(.missedAtReplicas(isReached: cluster.isRecentlyConnected(unresponsive)))
             case .load, .wait, .fail:
                 if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
-                if cluster.isObserver, routing.placement.isEmpty { throw client.nobodyOwns }
+                if cluster.isObserver, routing.placement.isEmpty { throw client.noOwnerError }
                 try checkAnswered()
                 return .done(nil)
             }
@@ -269,31 +274,31 @@ extension FastCache {
 
     private func readHeld(
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
-    ) async throws -> KeyClient.Attempt<Found?> {
-        let message = cache.message(.look(isReadOnly: true, wantsTurn: false), key: key.bytes)
-        switch await cluster.call(owner, message, patience: Patience(deadline), leavesSilent: true) {
-        case .look(let versioned):
-            giveBack(versioned, of: key, to: owner)
+    ) async throws -> KeyClient.Attempt<FoundValue?> {
+        let message = cache.message(.readForUpdate(isReadOnly: true, wantsUpdateLock: false), key: key.bytes)
+        switch await cluster.call(owner, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true) {
+        case .versionedValue(let versioned):
+            releaseUpdateLock(versioned, of: key, to: owner)
             return .done(versioned.found)
         case .noLoader: return .done(nil)  // The owner does not know the cache, so it has stored nothing.
-        case .refused(.overtaken): return .failed(.overtaken)
+        case .rejected(.overtaken): return .failed(.conflict)
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
-        case .refused(.shuttingDown): return .failed(.refused(isAgreed: true))  // It will soon have a successor.
-        case let response: return .failed(.unanswered(try silence(response, of: owner)))
+        case .rejected(.shuttingDown): return .failed(.refused(isAgreed: true))  // It will soon have a successor.
+        case let response: return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }
     }
 
     /// Runs the local loader because no other peer can provide the value. If it fails, this returns an expired value from any replica.
-    private func loadHere(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
-        do { return try await cache.loadHere(key, offers: offers) } catch {
+    private func loadLocally(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
+        do { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) } catch {
             guard let found = await expired(key) else { throw error }
             return .found(found)
         }
     }
 
-    package func expired(_ key: HashedKey) async -> Found? {
-        guard cache.afterlife > 0,
-            let found = try? await readElsewhere(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
+    package func expired(_ key: HashedKey) async -> FoundValue? {
+        guard cache.staleWindow > 0,
+            let found = try? await readFromReplicas(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
         else { return nil }
         if found.ttlMilliseconds == 0 { cache.counters.add(.expiredHits) }
         return found
@@ -303,21 +308,23 @@ extension FastCache {
     /// - Parameters:
     ///   - silent: The unresponsive owner to skip, or `nil` to try the owner too.
     ///   - orExpired: Whether to accept an expired value.
-    private func readElsewhere(
-        _ key: HashedKey, _ routing: Routing, silent: PeerID? = nil, orExpired: Bool = false, deadline: Deadline
-    ) async throws -> Found? {
-        if let silent {
+    private func readFromReplicas(
+        _ key: HashedKey, _ routing: Routing, unresponsive: PeerID? = nil, orExpired: Bool = false, deadline: Deadline
+    ) async throws -> FoundValue? {
+        if let unresponsive {
             cluster.logger.debug(
-                "Key owner is not responding", metadata: [LogKey.peer.rawValue: "\(silent)", LogKey.cache.rawValue: "\(cache.name)"])
+                "Key owner is not responding", metadata: [LogKey.peer.rawValue: "\(unresponsive)", LogKey.cache.rawValue: "\(cache.name)"])
         }
-        let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes), owner = silent ?? routing.owner(key.hash)
-        for replica in routing.holders(key.hash, copies: cache.options.copies) where replica != silent {
-            var found: Found?
+        let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes),
+            owner = unresponsive ?? routing.owner(key.hash)
+        for replica in routing.replicas(key.hash, copies: cache.options.copies) where replica != unresponsive {
+            var found: FoundValue?
             if replica == routing.me {
                 // The local replica is unusable if it has been disconnected from the owner for long, because it may have missed removals.
-                let isCurrent = owner.map { $0 == cluster.me || cluster.isReached($0) } ?? true
-                if cache.owner.mayUseHeld(key.hash), isCurrent { found = cache.held(key, orExpired: orExpired) }
-            } else if case .value(let value, _, _) = await cluster.call(replica, message, patience: Patience(deadline), leavesSilent: true)
+                let isCurrent = owner.map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
+                if cache.owner.isLocalCopyUsable(key.hash), isCurrent { found = cache.storedValue(key, orExpired: orExpired) }
+            } else if case .value(let value, _, _) = await cluster.call(
+                replica, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
             {
                 found = value
             }
@@ -334,41 +341,43 @@ extension FastCache {
 
 // MARK: Writes
 
-extension FastCache {
-    package func write(_ content: Content, to key: HashedKey) async throws -> Written { try await write(content, to: key, olderThan: nil) }
+extension PrimaryBackupCache {
+    package func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
+        try await write(content, to: key, olderThan: nil)
+    }
 
     /// - Parameter written: The stamp of a journaled write to replay, which removes only older entries, or `nil` for an ordinary write.
-    package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> Written {
-        try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<Written> in
-            guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), unsettled) }
+    package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
+        try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
+            guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
             guard owner == routing.me else {
                 if written == nil { cache.dropNear(key, below: nil) }
                 return try await write(content, to: key, olderThan: written, at: owner, routing, deadline)
             }
-            let stored = try await cache.owner.write(KeyOwner.Write(content: content, written: written), to: key, deadline: deadline)
+            let stored = try await cache.owner.write(KeyOwner.Write(content: content, olderThan: written), to: key, deadline: deadline)
             if stored.step == .refuse { return notServing() }
-            return .done(Written(stamp: stored.stamp, isCacheable: stored.status == .ok && cache.replicator.isServing(key.hash)))
+            return .done(WriteReceipt(stamp: stored.stamp, isCacheable: stored.status == .ok && cache.replicator.isServing(key.hash)))
         }
     }
 
     private func write(
         _ content: Content, to key: HashedKey, olderThan written: Stamp?, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
-    ) async throws -> KeyClient.Attempt<Written> {
+    ) async throws -> KeyClient.Attempt<WriteReceipt> {
         if cache.replicator.lease.isCutOff(from: owner) { return notServing() }
         let response = await cache.writes.fence.attempt(at: cluster.clock) { begun, fence in
             let request = written.map { Request.removeOlder(than: $0) } ?? .write(begun: begun, fence: fence, keepsNear: cache.keepsNear)
-            return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), patience: Patience(deadline))
+            return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline))
         }
         switch response {
         case .written(let stamp, let nearNumber):
             if written == nil { acknowledged(key, stamp, by: owner) }
-            return .done(Written(stamp: stamp, isCacheable: cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: owner)))
+            return .done(WriteReceipt(stamp: stamp, isCacheable: cache.keepsNear && cache.coherence.mayCache(nearNumber, from: owner)))
         case .superseded(let stamp):
             cache.dropNear(key, below: stamp)
-            return .done(Written(stamp: stamp, isCacheable: false))
-        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), unsettled)
-        case .refused(.tooLate): return .failed(.tooLate, tooLate(for: owner))
-        case .timedOut: throw cache.owner.unconfirmed
+            return .done(WriteReceipt(stamp: stamp, isCacheable: false))
+        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), notServingError)
+        case .rejected(.tooLate): return .failed(.tooLate, tooLate(for: owner))
+        case .timedOut: throw cache.owner.unacknowledgedError
         default: return try unanswered(response, by: owner, mayHaveWritten: true)
         }
     }
@@ -377,20 +386,20 @@ extension FastCache {
     package func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
         cache.dropNear(key, below: stamp)
         if CallerJournal.isNeeded(ackedBy: cache.options.ackedBy, copies: cache.options.copies) {
-            cache.writes.journal.note(key, of: cache, stamp, at: owner)
+            cache.writes.journal.record(key, of: cache, stamp, at: owner)
         }
     }
 }
 
 // MARK: Errors
 
-extension FastCache {
+extension PrimaryBackupCache {
     /// Returns why the owner has not answered, or throws if the response ends the operation.
-    private func silence(_ response: Response, of owner: PeerID) throws -> CallerOperation.Silence {
+    private func unansweredReason(_ response: Response, of owner: PeerID) throws -> CallerOperation.TransportFailure {
         switch response {
         case .unanswered(.unreachable): .unreachable
         case .unanswered(.closed): .closed
-        case .unanswered(.timedOut): .silent
+        case .unanswered(.timedOut): .timedOut
         default: throw cache.error(of: response, from: owner)
         }
     }
@@ -399,7 +408,7 @@ extension FastCache {
     package func unanswered<Result>(
         _ response: Response, by owner: PeerID, mayHaveWritten: Bool
     ) throws -> KeyClient.Attempt<Result> {
-        let reason = try silence(response, of: owner), mayHaveWritten = mayHaveWritten && reason != .unreachable
+        let reason = try unansweredReason(response, of: owner), mayHaveWritten = mayHaveWritten && reason != .unreachable
         let failure: PeerCallError? = if case .unanswered(let failure) = response { failure } else { nil }
         guard !cluster.tasks.isStopped else {
             guard mayHaveWritten else { throw EngineError(.shuttingDown, "The peer has stopped.") }
@@ -426,12 +435,12 @@ extension FastCache {
     func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
         guard cache.replicator.lease.hasLapsed else {
-            return .failed(.refused(isAgreed: true), cache.replicator.lease.allowsWrites ? unsettled : error)
+            return .failed(.refused(isAgreed: true), cache.replicator.lease.allowsWrites ? notServingError : error)
         }
-        return .failed(canLoad || !cluster.life.speaksAsOwner ? .notAuthoritative : .refused(isAgreed: true), error)
+        return .failed(canLoad || !cluster.life.hasJoined ? .notAuthoritative : .refused(isAgreed: true), error)
     }
 
-    package var unsettled: EngineError {
+    package var notServingError: EngineError {
         EngineError(.peerUnreachable, "The key was locked, or its owner was not ready to serve it in time. Nothing was changed.")
     }
 }

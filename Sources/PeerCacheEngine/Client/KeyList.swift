@@ -7,7 +7,7 @@ package struct KeyList: Sendable {
     /// The offset in `bytes` at which each key ends.
     private var ends: [Int] = []
     /// A linear-probing hash table of each key's index + 1, where 0 is empty. Its size is a power of two, and it is at most half full.
-    private var places: [Int]
+    private var table: [Int]
     private let secret: HashSecret
 
     package init(count: Int, _ secret: HashSecret) {
@@ -17,7 +17,7 @@ package struct KeyList: Sendable {
         ends.reserveCapacity(count)
         var placeCount = 16
         while placeCount < 2 * count { placeCount *= 2 }
-        places = Array(repeating: 0, count: placeCount)
+        table = Array(repeating: 0, count: placeCount)
     }
 
     @usableFromInline
@@ -37,43 +37,43 @@ package struct KeyList: Sendable {
     package mutating func insert(_ key: UnsafeRawBufferPointer) -> Int {
         let hash = secret.hash(key)
         let place = place(hash) { index in hashes[index] == hash && bytes[self[index]].elementsEqual(key) }
-        guard places[place] == 0 else { return places[place] - 1 }
+        guard table[place] == 0 else { return table[place] - 1 }
         WireKeys.append(key, to: &bytes)
         hashes.append(hash)
         ends.append(bytes.count)
-        places[place] = count
-        guard 2 * count > places.count else { return count - 1 }
-        places = Array(repeating: 0, count: 2 * places.count)
-        for (index, hash) in hashes.enumerated() { places[self.place(hash) { _ in false }] = index + 1 }
+        table[place] = count
+        guard 2 * count > table.count else { return count - 1 }
+        table = Array(repeating: 0, count: 2 * table.count)
+        for (index, hash) in hashes.enumerated() { table[self.place(hash) { _ in false }] = index + 1 }
         return count - 1
     }
 
     /// Returns the table position of the key for which `isKey` is true, or the empty position at which probing stopped.
     private func place(_ hash: UInt64, isKey: (Int) -> Bool) -> Int {
-        var place = Int(truncatingIfNeeded: hash) & (places.count - 1)
-        while places[place] != 0, !isKey(places[place] - 1) { place = (place + 1) & (places.count - 1) }
+        var place = Int(truncatingIfNeeded: hash) & (table.count - 1)
+        while table[place] != 0, !isKey(table[place] - 1) { place = (place + 1) & (table.count - 1) }
         return place
     }
 }
 
 /// The result for one key of a batch read.
 @usableFromInline
-package enum ManyAnswer: Sendable {
+package enum BatchResult: Sendable {
     /// A value that will not be put in the near cache.
     case bytes(ByteBuffer)
-    case other(ManyFound)
+    case cacheable(BatchValue)
     case absent
     /// The batch did not resolve the key, so it must be read individually.
-    case open
+    case unresolved
 }
 
 /// A value from a batch read, with the metadata needed to put it in the near cache.
 @usableFromInline
-package final class ManyFound: Sendable {
-    package let found: Found
+package final class BatchValue: Sendable {
+    package let found: FoundValue
     package let key: HashedKey
     /// The key's near-cache token from before the read.
     package let token: NearStore.Token?
 
-    init(_ found: Found, _ key: HashedKey, _ token: NearStore.Token?) { (self.found, self.key, self.token) = (found, key, token) }
+    init(_ found: FoundValue, _ key: HashedKey, _ token: NearStore.Token?) { (self.found, self.key, self.token) = (found, key, token) }
 }

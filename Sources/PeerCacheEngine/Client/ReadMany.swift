@@ -1,14 +1,14 @@
 extension UntypedCache {
-    /// Reads many keys at once. Keys whose result is `open` must be read individually.
-    package func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
+    /// Reads many keys at once. Keys whose result is `unresolved` must be read individually.
+    package func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let fenced = indicesNeedingFence(in: keys)
         var answers =
             if let nested = NestedBatchRead(self) { try await nested.readMany(keys) } else { try await consistency.readMany(keys) }
-        for index in fenced { answers[index] = .open }
+        for index in fenced { answers[index] = .unresolved }
         return answers
     }
 
-    /// Runs an operation for each of `count` keys, with the concurrency that ``LoadPace`` allows.
+    /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
     /// - Parameters:
     ///   - deadline: A monotonic time in nanoseconds. No operation starts if less than twice the slowest duration so far remains.
     ///   - find: The operation, which receives the index of a key.
@@ -17,7 +17,7 @@ extension UntypedCache {
         count: Int, until deadline: Int64 = .max, _ find: @escaping @Sendable (Int) async throws -> Output
     ) async throws -> [(Int, Output)] {
         try await withThrowingTaskGroup(of: (Int, Result<Output, any Error>, took: Int64).self) { group in
-            var pace = LoadPace(count: count, batch: loader?.batch ?? 1), results: [(Int, Output)] = [], slowest: Int64 = 0
+            var pace = LoadLimiter(count: count, batch: loader?.batchSize ?? 1), results: [(Int, Output)] = [], slowest: Int64 = 0
             results.reserveCapacity(count)
             var refusal: (any Error)?
             while true {
@@ -40,7 +40,7 @@ extension UntypedCache {
                 case .failure(let error): throw error
                 }
             }
-            if pace.left > 0, let refusal { throw refusal }
+            if pace.remainingCount > 0, let refusal { throw refusal }
             return results
         }
     }
@@ -50,12 +50,12 @@ extension UntypedCache {
 }
 
 /// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners.
-extension FastCache {
+extension PrimaryBackupCache {
     /// The maximum total size of the keys in one request, which must fit in a frame.
     private static let batchBytesMax = 128 * 1024
 
-    /// The keys to request from one owner. Requests are sequential, because each loads up to ``LoadPace/widthMax`` keys at a time.
-    private struct Questions: Sendable {
+    /// The keys to request from one owner. Requests are sequential, because each loads up to ``LoadLimiter/maxConcurrency`` keys at a time.
+    private struct OwnerRequests: Sendable {
         let owner: PeerID
         /// The indices of the keys in the caller's list.
         var indices: [Int] = []
@@ -69,7 +69,7 @@ extension FastCache {
             var batch = Batch(), end = asked
             let last = min(indices.count, asked + WireLimits.keysMax)
             keys.bytes.withUnsafeBytes { bytes in
-                while end < last, batch.keys.count + keys.wireRange(indices[end]).count <= FastCache.batchBytesMax {
+                while end < last, batch.keys.count + keys.wireRange(indices[end]).count <= PrimaryBackupCache.batchBytesMax {
                     batch.keys.append(contentsOf: bytes[keys.wireRange(indices[end])])
                     end += 1
                 }
@@ -93,27 +93,27 @@ extension FastCache {
         let key: HashedKey
     }
 
-    private enum Part: Sendable {
-        /// - Parameter asked: The index of the ``Questions`` that the batch belongs to.
-        case answer(Response, Batch, asked: Int)
-        case own([(Int, Found?)])
+    private enum PartialResult: Sendable {
+        /// - Parameter asked: The index of the ``OwnerRequests`` that the batch belongs to.
+        case answer(Response, Batch, requestIndex: Int)
+        case own([(Int, FoundValue?)])
     }
 
-    package func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
-        var answers = [ManyAnswer](repeating: .open, count: keys.count)
+    package func readMany(_ keys: KeyList) async throws -> [BatchResult] {
+        var answers = [BatchResult](repeating: .unresolved, count: keys.count)
         let tokens = cache.keepsNear ? keys.hashes.map(cache.nearToken) : nil
-        var requests: [Questions] = []
-        let missing = findOwn(keys, tokens, &requests, &answers)
+        var requests: [OwnerRequests] = []
+        let missing = partitionByOwner(keys, tokens, &requests, &answers)
         if requests.count == 1, missing.isEmpty {
             while let batch = requests[0].next(keys) {
-                take(try await ask(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &answers)
+                applyResponse(try await ask(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &answers)
             }
         } else if !requests.isEmpty || !missing.isEmpty {
-            try await withThrowingTaskGroup(of: Part.self) { group in
-                func askNext(_ requestIndex: Int, _ group: inout ThrowingTaskGroup<Part, any Error>) {
+            try await withThrowingTaskGroup(of: PartialResult.self) { group in
+                func askNext(_ requestIndex: Int, _ group: inout ThrowingTaskGroup<PartialResult, any Error>) {
                     guard let batch = requests[requestIndex].next(keys) else { return }
                     let owner = requests[requestIndex].owner
-                    group.addTask { .answer(try await ask(batch, of: owner), batch, asked: requestIndex) }
+                    group.addTask { .answer(try await ask(batch, of: owner), batch, requestIndex: requestIndex) }
                 }
                 for requestIndex in requests.indices { askNext(requestIndex, &group) }
                 if !missing.isEmpty {
@@ -124,12 +124,12 @@ extension FastCache {
                 while let part = try await group.next() {
                     switch part {
                     case .answer(let response, let batch, let requestIndex):
-                        take(response, batch, &requests[requestIndex], keys, tokens, &answers)
+                        applyResponse(response, batch, &requests[requestIndex], keys, tokens, &answers)
                         askNext(requestIndex, &group)
                     case .own(let found):
                         for (place, found) in found {
                             let own = missing[place]
-                            answers[own.index] = found.map { .other(ManyFound($0, own.key, tokens?[own.index])) } ?? .absent
+                            answers[own.index] = found.map { .cacheable(BatchValue($0, own.key, tokens?[own.index])) } ?? .absent
                         }
                     }
                 }
@@ -144,8 +144,8 @@ extension FastCache {
     ///   - tokens: The keys' near-cache tokens from before the read, or `nil` if the near cache is off.
     ///   - requests: Receives the keys to request from each remote owner.
     /// - Returns: The locally owned keys that missed.
-    private func findOwn(
-        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ requests: inout [Questions], _ answers: inout [ManyAnswer]
+    private func partitionByOwner(
+        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ requests: inout [OwnerRequests], _ answers: inout [BatchResult]
     ) -> [Missing] {
         var own: [Int] = []
         // Maps an owner's index in the placement to its index in `requests`. Used only for lookups.
@@ -160,25 +160,25 @@ extension FastCache {
             }
             if owner != lastOwner { (lastOwner, lastPlace) = (owner, places[owner] ?? requests.count) }
             if lastPlace == requests.count {
-                requests.append(Questions(owner: placement.members[owner].id))
+                requests.append(OwnerRequests(owner: placement.members[owner].id))
                 places[owner] = lastPlace
             }
             requests[lastPlace].indices.append(index)
         }
-        return own.isEmpty ? [] : readOwn(own, keys, tokens, routing, &answers)
+        return own.isEmpty ? [] : readOwnedKeys(own, keys, tokens, routing, &answers)
     }
 
     /// Reads locally owned keys from the store, and returns those that missed.
-    private func readOwn(
-        _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ answers: inout [ManyAnswer]
+    private func readOwnedKeys(
+        _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ answers: inout [BatchResult]
     ) -> [Missing] {
         var missing: [Missing] = []
         let owner = cache.owner, hashes = own.map { keys.hashes[$0] }
         for (place, index) in own.enumerated() {
-            if place % ByteStore.prefetched == 0 { cache.store.prefetch(hashes[place...].prefix(ByteStore.prefetched)) }
+            if place % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[place...].prefix(ByteStore.prefetchBatchSize)) }
             let key = keys.key(index)
             if case .found(let found) = owner.read(key.hash, routing, lookUp: { owner.held(key) }) {
-                answers[index] = tokens.map { .other(ManyFound(found, key, $0[index])) } ?? .bytes(found.bytes)
+                answers[index] = tokens.map { .cacheable(BatchValue(found, key, $0[index])) } ?? .bytes(found.bytes)
             } else {
                 missing.append(Missing(index: index, key: key))
             }
@@ -190,23 +190,23 @@ extension FastCache {
     /// Sends one request. If the response has no values, its keys are read one by one.
     /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
     private func ask(_ batch: Batch, of owner: PeerID) async throws -> Response {
-        var callTimeout = cache.loadPatience
+        var callTimeout = cache.remoteLoadTimeout
         if cache.loader == nil { callTimeout.silenceDeadline = cluster.makeDeadline().nanoseconds }
         let message = cache.message(.getMany(keepsNear: cache.keepsNear), body: batch.keys)
-        let response = await cluster.call(owner, message, patience: callTimeout, leavesSilent: true)
+        let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
         switch response {
-        case .loadFailed, .timedOut, .refused(.overloaded), .unanswered(.cancelled), .unanswered(.overloaded):
+        case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled), .unanswered(.overloaded):
             throw cache.error(of: response, from: owner)
         default: return response
         }
     }
 
-    private func take(
-        _ response: Response, _ batch: Batch, _ requests: inout Questions, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
-        _ answers: inout [ManyAnswer]
+    private func applyResponse(
+        _ response: Response, _ batch: Batch, _ requests: inout OwnerRequests, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
+        _ answers: inout [BatchResult]
     ) {
         guard case .values(let block, let nearNumber) = response else { return }
-        let isCacheable = cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: requests.owner)
+        let isCacheable = cache.keepsNear && cache.coherence.mayCache(nearNumber, from: requests.owner)
 
         var hits = 0, misses = 0, isUnloaded = false
         block.withUnsafeReadableBytes { bytes in
@@ -223,22 +223,22 @@ extension FastCache {
                 }
                 guard let value = block.getSlice(at: block.readerIndex + range.lowerBound, length: range.count) else { continue }
                 hits += 1
-                guard isCacheable, let lifetime = item.life else {
+                guard isCacheable, let lifetime = item.metadata else {
                     answers[index] = .bytes(value)
                     continue
                 }
                 // Copy the value, so that its near-cache entry does not retain the whole response buffer.
                 let copy = ByteBuffer(bytes: value.readableBytesView)
-                let found = Found(
+                let found = FoundValue(
                     bytes: copy, stamp: lifetime.stamp, ttlMilliseconds: lifetime.ttlMilliseconds, source: .peer, tags: lifetime.tags)
-                answers[index] = .other(ManyFound(found, keys.key(index), tokens?[index]))
+                answers[index] = .cacheable(BatchValue(found, keys.key(index), tokens?[index]))
             }
         }
         cache.counters.add(.peerHits, UInt64(hits))
         cache.counters.add(.missedUntold, UInt64(misses))
         // The owner ran out of time or space for the remaining keys. Request them in another batch, or individually if they are few.
         let remaining = batch.indices.count - hits - misses
-        guard remaining > LoadPace.widthMax, hits + misses > 0, !isUnloaded else { return }
-        requests.indices += batch.indices.filter { if case .open = answers[$0] { true } else { false } }
+        guard remaining > LoadLimiter.maxConcurrency, hits + misses > 0, !isUnloaded else { return }
+        requests.indices += batch.indices.filter { if case .unresolved = answers[$0] { true } else { false } }
     }
 }

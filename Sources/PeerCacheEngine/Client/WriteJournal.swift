@@ -4,24 +4,24 @@ package final class WriteJournal: Sendable {
     private struct State {
         var journal: CallerJournal
         /// The owners that are being polled. Each is polled independently, so an unresponsive one does not delay the others.
-        var asked: Set<PeerID> = []  // Used only for lookups.
+        var polling: Set<PeerID> = []  // Used only for lookups.
         /// The owner that was polled last. The next round starts after it, so that no owner is starved.
         var last: PeerID?
 
         mutating func begin(at owner: PeerID) -> Bool {
-            guard asked.count < WriteJournal.askedMax, asked.insert(owner).inserted else { return false }
+            guard polling.count < WriteJournal.maxConcurrentPolls, polling.insert(owner).inserted else { return false }
             last = owner
             return true
         }
     }
     private let state: Lock<State>
-    private static let askedMax = 8
+    private static let maxConcurrentPolls = 8
     private let cluster: Cluster
     private let lease: LeaseKeeper
-    private let copies: CopyTracker
+    private let copies: ReplicationTracker
     private let pendingRemovals: PendingRemovals
 
-    init(cluster: Cluster, lease: LeaseKeeper, copies: CopyTracker, pendingRemovals: PendingRemovals, bytesMax: Int) {
+    init(cluster: Cluster, lease: LeaseKeeper, copies: ReplicationTracker, pendingRemovals: PendingRemovals, bytesMax: Int) {
         (self.cluster, self.lease, self.copies, self.pendingRemovals) = (cluster, lease, copies, pendingRemovals)
         state = Lock(State(journal: CallerJournal(bytesMax: min(4 << 20, bytesMax))))
     }
@@ -30,9 +30,9 @@ package final class WriteJournal: Sendable {
     package var count: Int { state.withLock { $0.journal.count } }
 
     /// Records a write that an owner has acknowledged.
-    package func note(_ key: HashedKey, of cache: UntypedCache, _ stamp: Stamp, at owner: PeerID) {
+    package func record(_ key: HashedKey, of cache: UntypedCache, _ stamp: Stamp, at owner: PeerID) {
         let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
-        if !state.withLock({ $0.journal.note(entry, at: owner) }) { cluster.counters.add(.journalOverflows) }
+        if !state.withLock({ $0.journal.record(entry, at: owner) }) { cluster.counters.add(.journalOverflows) }
     }
 
     /// Empties the journal after the clock has moved backwards. The earlier writes never reached other peers.
@@ -50,17 +50,17 @@ package final class WriteJournal: Sendable {
         let replayed = state.withLock { state in
             state.journal.takeEntriesToReplay(holdsLease: holdsLease, generation: generation) { view?.member($0)?.status.isPresent == true }
         }
-        for entry in replayed { pendingRemovals.remember(.older(HeldKey(cache: entry.cache, bytes: entry.key), than: entry.stamp)) }
+        for entry in replayed { pendingRemovals.enqueue(.older(OwnedKey(cache: entry.cache, bytes: entry.key), than: entry.stamp)) }
         for owner in state.withLock({ $0.journal.owners(after: $0.last) }) {
             guard state.withLock({ $0.begin(at: owner) }) else { continue }
             let isStarted = cluster.tasks.start { [self] in
-                let clock = owner == cluster.me ? copies.copiedThrough : await copies.copiedThrough(at: owner)
+                let clock = owner == cluster.me ? copies.replicatedThrough : await copies.replicatedThrough(at: owner)
                 self.state.withLock { state in
-                    if let clock { state.journal.copied(through: clock, by: owner) }
-                    state.asked.remove(owner)
+                    if let clock { state.journal.removeReplicated(through: clock, by: owner) }
+                    state.polling.remove(owner)
                 }
             }
-            if isStarted == nil { state.withLock { _ = $0.asked.remove(owner) } }
+            if isStarted == nil { state.withLock { _ = $0.polling.remove(owner) } }
         }
     }
 }

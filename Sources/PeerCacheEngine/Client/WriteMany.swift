@@ -21,7 +21,7 @@ extension UntypedCache {
             _ = try await loadMany(count: unwritten.count) {
                 try await self.write(pairs[unwritten[$0].index], ttl: ttl, jitter, until: deadline)
             }
-        } catch { throw unwritten.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
+        } catch { throw unwritten.contains(where: \.mayBeWritten) ? KeyClient.indeterminate(error) : error }
     }
 
     /// Like `writeMany`, but a failure affects only its own pair.
@@ -32,7 +32,7 @@ extension UntypedCache {
             for one in unwritten {
                 group.addTask {
                     do { try await self.write(pairs[one.index], ttl: ttl, .none, until: deadline) } catch {
-                        return (one.index, self.failed(one.mayBeWritten ? KeyClient.unsure(error) : error))
+                        return (one.index, self.recordFailure(one.mayBeWritten ? KeyClient.indeterminate(error) : error))
                     }
                     return (one.index, nil)
                 }
@@ -44,7 +44,7 @@ extension UntypedCache {
     }
 
     /// A pair that must be written individually.
-    private struct Left: Sendable {
+    private struct UnwrittenPair: Sendable {
         let index: Int
         /// Whether the pair was in a request that got no response, and so may already have been written.
         var mayBeWritten = false
@@ -63,14 +63,14 @@ extension UntypedCache {
         }
     }
 
-    private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [Left] {
+    private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [UnwrittenPair] {
         let isSimple = votes == nil && options.ackedBy == 1 && backingStore == nil && !types.isVersioned && pairs.count > 1
-        guard isSimple else { return pairs.indices.map(Left.init) }
+        guard isSimple else { return pairs.indices.map(UnwrittenPair.init) }
         let routing = cluster.routing
-        var shares: [(owner: PeerID, indices: [Int])] = [], left: [Left] = [], own: [Int] = []
+        var shares: [(owner: PeerID, indices: [Int])] = [], left: [UnwrittenPair] = [], own: [Int] = []
         for (index, pair) in pairs.enumerated() {
             guard let owner = routing.owner(pair.key.hash), pair.byteCount < min(WireLimits.chunkBytes / 4, cluster.valueBytesMax) else {
-                left.append(Left(index))
+                left.append(UnwrittenPair(index))
                 continue
             }
             if owner == routing.me {
@@ -81,8 +81,8 @@ extension UntypedCache {
                 shares.append((owner, [index]))
             }
         }
-        let callTimeout = Patience(cluster.makeDeadline(at: deadline))
-        return await withTaskGroup(of: [Left].self) { group in
+        let callTimeout = RequestTimeout(cluster.makeDeadline(at: deadline))
+        return await withTaskGroup(of: [UnwrittenPair].self) { group in
             for (owner, indices) in shares {
                 group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, callTimeout) }
             }
@@ -93,54 +93,59 @@ extension UntypedCache {
     }
 
     /// The maximum bytes of keys and values in flight to replicas. A connection drops replicated writes if its queue grows too long.
-    private static let copiedBytes = 512 * 1024
+    private static let maxUnacknowledgedBytes = 512 * 1024
 
     /// Writes keys that this peer owns. The writes are replicated without individual acknowledgements, and then confirmed per replica.
-    private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
-        var replicaIDs: [PeerID] = [], byteCount = 0, unwritten: [Left] = []
+    private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [UnwrittenPair] {
+        var replicaIDs: [PeerID] = [], byteCount = 0, unwritten: [UnwrittenPair] = []
         for (place, index) in indices.enumerated() {
-            if byteCount > Self.copiedBytes {
+            if byteCount > Self.maxUnacknowledgedBytes {
                 // If a replica is slow, fall back on individual writes, which also wait for their replicas.
-                guard await haveCopies(replicaIDs), !Task.isCancelled else { return unwritten + indices[place...].map(Left.init) }
+                guard await waitForReplicas(replicaIDs), !Task.isCancelled else {
+                    return unwritten + indices[place...].map(UnwrittenPair.init)
+                }
                 (replicaIDs, byteCount) = ([], 0)
             }
-            let key = pairs[index].key, mark = pendingRemovals.mark
+            let key = pairs[index].key, mark = pendingRemovals.sequenceNumber
             byteCount += pairs[index].byteCount
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: cluster.clock.reading()) }
             let content = pairs[index].value.map { Content.value($0, ttl: pairTTL, isFill: false) } ?? .tombstone()
             let stored = owner.writeNow(KeyOwner.Write(content: content), to: key)
             guard stored.status == .ok || stored.status == .superseded else {
-                unwritten.append(Left(index))
+                unwritten.append(UnwrittenPair(index))
                 continue
             }
             // Journal the write, because a replica may have missed it, and this peer may be partitioned before that is repaired.
-            if !stored.others.isEmpty { writes.journal.note(key, of: self, stored.stamp, at: cluster.me) }
+            if !stored.others.isEmpty { writes.journal.record(key, of: self, stored.stamp, at: cluster.me) }
             for replica in stored.others where !replicaIDs.contains(replica) { replicaIDs.append(replica) }
             pendingRemovals.forget(key, of: self, upTo: mark)
             counters.add(content.isRemoval ? .removes : .sets)
         }
-        _ = await haveCopies(replicaIDs)
+        _ = await waitForReplicas(replicaIDs)
         return unwritten
     }
 
     /// Waits until the replicas have received all earlier writes. Returns `false` if one is slow, which then gets them later.
-    private func haveCopies(_ replicaIDs: [PeerID]) async -> Bool {
+    private func waitForReplicas(_ replicaIDs: [PeerID]) async -> Bool {
         await withTaskGroup(of: Bool.self) { [cluster] group in
             for replica in replicaIDs {
-                group.addTask { await cluster.call(replica, Message(.readClock), patience: Patience(.milliseconds(250))).status != nil }
+                group.addTask {
+                    await cluster.call(replica, Message(.readClock), timeout: RequestTimeout(.milliseconds(250))).status != nil
+                }
             }
             return await group.reduce(true) { $0 && $1 }
         }
     }
 
     /// Writes keys that another peer owns. The requests are sequential, because sending all at once would fill the connection's queue.
-    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: Patience) async
-        -> [Left]
+    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: RequestTimeout)
+        async
+        -> [UnwrittenPair]
     {
         let isRemoval = pairs[0].value == nil
-        var rest = indices[...], left: [Left] = []
+        var rest = indices[...], left: [UnwrittenPair] = []
         while !rest.isEmpty {
-            if replicator.lease.isCutOff(from: owner) { return left + rest.map(Left.init) }
+            if replicator.lease.isCutOff(from: owner) { return left + rest.map(UnwrittenPair.init) }
             var bytes: [UInt8] = [], count = 0
             for index in rest.prefix(WireLimits.keysMax) {
                 let pair = pairs[index]
@@ -151,13 +156,13 @@ extension UntypedCache {
                 dropNear(pair.key, below: nil)
                 count += 1
             }
-            let mark = pendingRemovals.mark
+            let mark = pendingRemovals.sequenceNumber
             let response = await writes.fence.attempt(at: cluster.clock) { begun, fence in
                 let request = Request.writeMany(begun: begun, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
-                return await cluster.call(owner, message(request, body: bytes), patience: callTimeout)
+                return await cluster.call(owner, message(request, body: bytes), timeout: callTimeout)
             }
             guard case .writtenMany(let skipped, let firstStamp) = response, skipped.readableBytes == count else {
-                var unwritten = rest.map(Left.init)
+                var unwritten = rest.map(UnwrittenPair.init)
                 if case .unanswered(let failure) = response, [.closed, .timedOut].contains(failure) {
                     for place in 0..<count { unwritten[place].mayBeWritten = true }
                 }
@@ -165,12 +170,12 @@ extension UntypedCache {
             }
             for (index, isSkipped) in zip(rest, skipped.readableBytesView) {
                 guard isSkipped == 0 else {
-                    left.append(Left(index))
+                    left.append(UnwrittenPair(index))
                     continue
                 }
                 let key = pairs[index].key
                 // The batch's first stamp is at or below this write's stamp, and above the key's previous entry.
-                FastCache(cache: self).acknowledged(key, firstStamp, by: owner)
+                PrimaryBackupCache(cache: self).acknowledged(key, firstStamp, by: owner)
                 dropNear(key, below: nil)
                 pendingRemovals.forget(key, of: self, upTo: mark)
                 counters.add(isRemoval ? .removes : .sets)

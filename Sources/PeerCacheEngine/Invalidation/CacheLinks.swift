@@ -54,8 +54,8 @@ package final class CacheLinks: Sendable {
                 state.links[name]?.isActive = true
                 return state.invalidated
             }
-            if invalidated.contains(old.index) { pendingRemovals.remember(.cache(new.index)) }
-            if invalidated.contains(new.index) { pendingRemovals.remember(.cache(old.index)) }
+            if invalidated.contains(old.index) { pendingRemovals.enqueue(.cache(new.index)) }
+            if invalidated.contains(new.index) { pendingRemovals.enqueue(.cache(old.index)) }
         }
     }
 }

@@ -17,7 +17,7 @@ struct ClusterRemoval: Sendable {
         func send(_ message: Message, to member: PeerID, in cluster: Cluster) async -> Bool {
             let timeLeft = deadline - ClusterClock.monotonicNanoseconds
             guard timeLeft > 0 else { return false }
-            return await cluster.isAcknowledged(message, by: member, within: Patience(.nanoseconds(timeLeft)))
+            return await cluster.isAcknowledged(message, by: member, within: RequestTimeout(.nanoseconds(timeLeft)))
         }
     }
 
@@ -36,7 +36,7 @@ struct ClusterRemoval: Sendable {
     /// - Parameter earlier: The stamp of a completed run that is to be sent again.
     /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
     func run(repeating earlier: Stamp? = nil) async throws -> Stamp {
-        if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).nobodyOwns }
+        if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).noOwnerError }
         var hasAllClocks = true
         if earlier == nil { hasAllClocks = await readClocks() }
         var rounds = RemovalRounds(stamp: earlier ?? cluster.mint(above: .zero), hasAllClocks: hasAllClocks)
@@ -90,7 +90,7 @@ extension UntypedCache {
     /// - Parameter deadline: In monotonic nanoseconds. The default is one request timeout from now.
     package func removeAll(until deadline: Int64? = nil) async throws {
         let removal = ClusterRemoval(cluster: cluster, cache: self, deadline: deadline ?? cluster.removalDeadline) { attempt in
-            self.clearHere(upTo: attempt.stamp)
+            self.clearLocally(upTo: attempt.stamp)
             await self.clearBackingStore(upTo: attempt.stamp)
         } send: { attempt, member in
             await attempt.send(
@@ -101,9 +101,9 @@ extension UntypedCache {
     }
 
     /// Invalidates this peer's stored and near-cache entries at or below the stamp. Results of loads with an older lease are not stored.
-    func clearHere(upTo stamp: Stamp) {
-        store.raiseCacheFloor(index, to: stamp)
-        near.raiseCacheFloor(index.value, to: stamp)
+    func clearLocally(upTo stamp: Stamp) {
+        store.raiseClearWatermark(index, to: stamp)
+        near.raiseClearWatermark(index.value, to: stamp)
     }
 
     package func clearBackingStore(upTo stamp: Stamp) async {

@@ -2,9 +2,9 @@
 /// a key's invalidation is pending, local reads ignore other peers' values for that key.
 package final class PendingRemovals: Sendable {
     enum Item: Hashable, Sendable {
-        case key(HeldKey)
+        case key(OwnedKey)
         /// A journal replay, which removes the key's entry if it is older than a write that a crashed owner had acknowledged.
-        case older(HeldKey, than: Stamp)
+        case older(OwnedKey, than: Stamp)
         /// The tags of the cache that are in `State.tags`.
         case tags(CacheIndex)
         /// The whole cache, because too many of its keys were pending.
@@ -58,12 +58,12 @@ package final class PendingRemovals: Sendable {
     package var isIdle: Bool { count.load(ordering: .relaxed) == 0 }
 
     /// The number of pending keys, tags and caches.
-    package var waiting: Int { state.withLock { $0.tags.values.reduce($0.items.count) { $0 + $1.count - 1 } } }
+    package var pendingCount: Int { state.withLock { $0.tags.values.reduce($0.items.count) { $0 + $1.count - 1 } } }
 
     /// Returns whether the key's invalidation is pending, so that other peers' values for it may be stale.
     package func covers(_ key: HashedKey, of cache: UntypedCache) -> Bool {
         if isIdle { return false }
-        return state.withLock { $0.items[.key(HeldKey(key, of: cache))] != nil || $0.items[.cache(cache.index)] != nil }
+        return state.withLock { $0.items[.key(OwnedKey(key, of: cache))] != nil || $0.items[.cache(cache.index)] != nil }
     }
 
     func hasTags(in cache: CacheIndex) -> Bool { !isIdle && state.withLock { $0.tags[cache] != nil } }
@@ -76,9 +76,9 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    func remember(_ tags: [HashedTag], in cache: CacheIndex) { if !tags.isEmpty { remember(.tags(cache), tags: tags) } }
+    func enqueue(_ tags: [HashedTag], in cache: CacheIndex) { if !tags.isEmpty { enqueue(.tags(cache), tags: tags) } }
 
-    func remember(_ item: Item, tags: [HashedTag] = []) {
+    func enqueue(_ item: Item, tags: [HashedTag] = []) {
         change { state in
             let number = last.add(1, ordering: .relaxed).newValue
             for tag in tags where state.tags[item.cache, default: [:]].updateValue(number, forKey: tag) == nil {
@@ -109,7 +109,7 @@ package final class PendingRemovals: Sendable {
     }
 
     /// The latest sequence number. Read it before a write, and pass it to ``forget(_:of:upTo:)`` afterwards.
-    var mark: UInt64 { last.load(ordering: .relaxed) }
+    var sequenceNumber: UInt64 { last.load(ordering: .relaxed) }
 
     /// Drops a key's pending invalidation, because a later write has replaced the value.
     /// - Parameter mark: The sequence number from before the write. An invalidation that was queued after it stays pending.
@@ -117,7 +117,7 @@ package final class PendingRemovals: Sendable {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned { return }
         change { state in
-            let item = Item.key(HeldKey(key, of: cache))
+            let item = Item.key(OwnedKey(key, of: cache))
             if let number = state.items[item], number <= mark { drop(item, &state) }
         }
     }
@@ -194,7 +194,7 @@ package final class PendingRemovals: Sendable {
     private func remove(_ item: Item) async -> Bool {
         guard let cache = caches.byIndex[item.cache] else { return true }
         // A peer that has not joined yet considers itself the owner of every key, and would acknowledge its own removal.
-        guard cluster.life.speaksAsOwner else { return false }
+        guard cluster.life.hasJoined else { return false }
         do {
             switch item {
             case .key(let key):
@@ -202,7 +202,7 @@ package final class PendingRemovals: Sendable {
                 cache.noteInvalidation(of: key, at: try await cache.consistency.write(.tombstone(), to: key).stamp)
             case .older(let key, let stamp):
                 do {
-                    _ = try await FastCache(cache: cache).write(.tombstone(), to: cache.key(key.bytes), olderThan: stamp)
+                    _ = try await PrimaryBackupCache(cache: cache).write(.tombstone(), to: cache.key(key.bytes), olderThan: stamp)
                 } catch let error as any CodedError where error.kind == .incompatibleCache {
                     return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.
                 }

@@ -81,7 +81,7 @@ final class TagRemovalForwarder: Sendable {
         let lagging = state.withLock { state in
             for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
                 // A removal is stamped up to one request timeout before it completes.
-                let since = Self.clock(member.since, minusMilliseconds: UInt64(Patience.milliseconds(of: cluster.callTimeout)))
+                let since = Self.clock(member.since, minusMilliseconds: UInt64(RequestTimeout.milliseconds(of: cluster.callTimeout)))
                 state.absences[member.record.id] = Absence(since: since)
             }
             if !state.absences.isEmpty {

@@ -14,7 +14,7 @@ extension UntypedCache {
             noteInvalidation(of: key, at: try await Deadline.limit(to: deadline) { try await remove(key).stamp })
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
-            pendingRemovals.remember(.key(HeldKey(key, of: self)))
+            pendingRemovals.enqueue(.key(OwnedKey(key, of: self)))
             let stamp = cluster.mint(above: .zero)
             noteInvalidation(of: key, at: stamp)
             dropNear(key, below: stamp)
@@ -27,11 +27,11 @@ extension UntypedCache {
         guard failure == nil, !tags.isEmpty else { return }
         _ = try? await prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
-        if cluster.life.speaksAsOwner, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
+        if cluster.life.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
         // The stamp is minted after queuing, so it is above every value that a concurrent read has let into the near cache.
-        pendingRemovals.remember(tags, in: index)
+        pendingRemovals.enqueue(tags, in: index)
         let clock = cluster.mint(above: .zero).clock
-        removeHere(tags.map { TagRemovalRecord(tag: $0, clock: clock) })
+        removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: clock) })
     }
 
     func noteInvalidation(of key: HashedKey, at stamp: Stamp) {
@@ -56,7 +56,7 @@ extension UntypedCache {
     }
 
     /// Whether a value that a read has found was invalidated before the read began.
-    package func isInvalidated(_ found: Found, of key: HashedKey, by fence: InvalidationFence) -> Bool {
+    package func isInvalidated(_ found: FoundValue, of key: HashedKey, by fence: InvalidationFence) -> Bool {
         if found.stamp < fence.keyStamp { return true }
         guard fence.hasPendingTags, found.source != .loaded else { return false }
         // This peer has applied the removals itself, so its answers as the owner are current.
@@ -73,7 +73,7 @@ extension UntypedCache {
         let keyFence = pendingRemovals.recent.loadFence(for: key.hash)
         return missCheckingTags { [cluster] tagFence in
             let fence = max(keyFence, tagFence)
-            return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: fence), guardStamp: fence, load: load)
+            return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: fence), latestKnownStamp: fence, load: load)
         }
     }
 

@@ -9,10 +9,10 @@ extension UntypedCache {
     }
 
     /// Applies removals to this peer's store, near cache and running loads.
-    func removeHere(_ records: [TagRemovalRecord]) {
+    func removeLocally(_ records: [TagRemovalRecord]) {
         store.removeTags(records, in: index)
         // A legacy owner does not report the tags of every value, so any near-cache entry might have one of them.
-        if keepsNear, cluster.hasLegacyTagMembers { near.suspect(cache: index.value) }
+        if keepsNear, cluster.hasLegacyTagMembers { near.markPossiblyStale(cache: index.value) }
     }
 
     /// Lets a reader share a running load although tags have been removed since the load began.
@@ -43,7 +43,7 @@ extension UntypedCache {
         let removal = ClusterRemoval(cluster: target, cache: self, deadline: deadline) { attempt in
             if isFromRegion { return }
             let records = attempt.records(for: tags[...])
-            self.removeHere(records)
+            self.removeLocally(records)
             self.tagForwarder.forward(records, of: self, except: attempt.recipients(caller: target.me))
         } send: { attempt, member in
             let scope = RemovalScope(placement: attempt.placement, isFromRegion: isFromRegion)

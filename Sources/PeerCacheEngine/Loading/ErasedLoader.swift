@@ -17,18 +17,18 @@ package struct ErasedLoader: Sendable {
     }
 
     /// Whether the loader receives the value that it is replacing.
-    var comparesOld = false
+    var receivesOldValue = false
     /// Whether the loader returns ``Loaded``, and can therefore choose how long an absence is cached.
-    var decides = false
+    var returnsLoaded = false
     /// The maximum number of keys in one call to the application's loader.
-    package var batch = 1
+    package var batchSize = 1
     /// Set if the application's loader takes many keys.
     package var batcher: (any KeyBatcher)?
     /// Runs the loader. Returns `nil` if too many loaders are already running.
-    package let load: @Sendable (_ key: [UInt8], _ old: Found?) async throws -> Result?
+    package let load: @Sendable (_ key: [UInt8], _ old: FoundValue?) async throws -> Result?
 
-    package init(comparesOld: Bool, decides: Bool, load: @escaping @Sendable ([UInt8], Found?) async throws -> Result?) {
-        (self.comparesOld, self.decides, self.load) = (comparesOld, decides, load)
+    package init(receivesOldValue: Bool, returnsLoaded: Bool, load: @escaping @Sendable ([UInt8], FoundValue?) async throws -> Result?) {
+        (self.receivesOldValue, self.returnsLoaded, self.load) = (receivesOldValue, returnsLoaded, load)
     }
 }
 

@@ -1,41 +1,41 @@
 /// The right to load a key, which the owner grants to one caller on behalf of all waiters. The caller returns it with
 /// ``UntypedCache/end(_:of:_:)``.
 package struct LoadLease: Sendable {
-    package enum Lender: Sendable {
+    package enum Grantor: Sendable {
         /// This peer owns the key.
-        case here
-        case at(PeerID)
+        case local
+        case remote(PeerID)
         /// No owner granted the lease, for example because it is unresponsive. The result is neither shared nor stored.
-        case nobody
+        case ungranted
     }
     /// The outcome that the caller reports when it returns the lease.
-    package enum End: Sendable {
+    package enum Outcome: Sendable {
         case loaded(ErasedLoader.Result)
         case failed(any Error)
         /// The value exceeds the owner's size limit.
-        case tooLong
+        case tooLarge
         /// The caller was cancelled, or its connection broke.
-        case gone
+        case abandoned
     }
-    var lender: Lender
+    var grantor: Grantor
     /// The number by which the owner identifies the lease.
     package var number: UInt64 = 0
     /// The value that the load will replace.
-    package var old: Found?
+    package var old: FoundValue?
     /// The reason for the miss as reported by a remote owner, or `nil` if it can be determined locally.
     package var miss: WireMiss?
 
-    package init(lender: Lender, number: UInt64 = 0, old: Found? = nil, miss: WireMiss? = nil) {
-        (self.lender, self.number, self.old, self.miss) = (lender, number, old, miss)
+    package init(grantor: Grantor, number: UInt64 = 0, old: FoundValue? = nil, miss: WireMiss? = nil) {
+        (self.grantor, self.number, self.old, self.miss) = (grantor, number, old, miss)
     }
 }
 
 /// Loads that run in the caller's process, either under a lease from the key's owner or because the owner is unresponsive.
 extension UntypedCache {
     /// Loads a key whose owner is unresponsive. Local callers share the result. It is not stored, because the owner may have a newer one.
-    /// - Parameter offers: Whether the caller loads the key itself, in which case it gets a lease.
-    package func loadHere(_ key: HashedKey, offers: Bool = false) async throws -> ReadOutcome {
-        if offers { return .lease(LoadLease(lender: .nobody)) }
+    /// - Parameter callerCanLoad: Whether the caller loads the key itself, in which case it gets a lease.
+    package func loadLocally(_ key: HashedKey, callerCanLoad: Bool = false) async throws -> ReadOutcome {
+        if callerCanLoad { return .lease(LoadLease(grantor: .ungranted)) }
         guard let loader else {
             // A stopped peer must not report a miss, because other peers may have the key and were not asked.
             if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
@@ -45,9 +45,9 @@ extension UntypedCache {
     }
 
     /// Loads a key whose owner has no loader, and sends the result to the owner, which stores it and passes it to its waiters.
-    package func load(_ key: HashedKey, under lease: LoadLease) async throws -> Found? {
+    package func load(_ key: HashedKey, under lease: LoadLease) async throws -> FoundValue? {
         guard let loader else {
-            _ = await end(lease, of: key, .gone)
+            _ = await end(lease, of: key, .abandoned)
             return nil
         }
         let loaderResult = Lock<ErasedLoader.Result?>(nil)
@@ -55,20 +55,20 @@ extension UntypedCache {
             // Include the lease number in the key, so that no other caller shares this load.
             let loadKey = LoadKey(cache: index.value, bytes: key.bytes, placement: lease.number)
             let found = try await load(key, by: loader, loadKey, replacing: lease.old) { result in loaderResult.withLock { $0 = result } }
-            _ = await end(lease, of: key, loaderResult.withLock { $0 }.map { .loaded($0) } ?? .gone)
+            _ = await end(lease, of: key, loaderResult.withLock { $0 }.map { .loaded($0) } ?? .abandoned)
             return found
         } catch {
             // If the loader did not run to completion, report the lease as abandoned, so that the next caller loads the key.
-            let end: LoadLease.End = loads.isShuttingDown ? .gone : LoadLease.End(error)
+            let end: LoadLease.Outcome = loads.isShuttingDown ? .abandoned : LoadLease.Outcome(error)
             guard let fallback = await self.end(lease, of: key, end) else { throw error }
             return fallback
         }
     }
 
     private func load(
-        _ key: HashedKey, by loader: ErasedLoader, _ loadKey: LoadKey, replacing old: Found?,
+        _ key: HashedKey, by loader: ErasedLoader, _ loadKey: LoadKey, replacing old: FoundValue?,
         _ brings: @escaping @Sendable (ErasedLoader.Result?) -> Void = { _ in }
-    ) async throws -> Found? {
+    ) async throws -> FoundValue? {
         counters.add(.fallbackLoads)
         let depth = LoadContext.currentDepth
         let miss = localMiss(of: key, loadKey) { stamp in
@@ -83,13 +83,14 @@ extension UntypedCache {
     ///   - callerDepth: The ``LoadContext/depth`` of the read that caused the load.
     ///   - brings: Receives the loader's result.
     func loadUnstored(
-        _ key: HashedKey, by loader: ErasedLoader, stamp: Stamp, callerDepth: Int = LoadContext.currentDepth, replacing old: Found? = nil,
+        _ key: HashedKey, by loader: ErasedLoader, stamp: Stamp, callerDepth: Int = LoadContext.currentDepth,
+        replacing old: FoundValue? = nil,
         _ brings: (ErasedLoader.Result?) -> Void = { _ in }
     ) async -> LoadResult {
-        await take(key, stamp, recalls: recalls, since: ClusterClock.monotonicNanoseconds, fill: { _ in false }) {
+        await storeLoadResult(key, stamp, mayServeStale: mayServeStale, since: ClusterClock.monotonicNanoseconds, fill: { _ in false }) {
             let context = LoadContext(depth: callerDepth + 1)
             let result = try await context.run {
-                try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.comparesOld ? old : nil) }
+                try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.receivesOldValue ? old : nil) }
             }
             brings(result)
             return result
@@ -99,10 +100,10 @@ extension UntypedCache {
     /// Converts a load's result into the outcome of a local read, or throws the load's error. Returns `nil` if another load is needed.
     package func result(of load: LoadResult) throws -> ReadOutcome? {
         switch load {
-        case .value(let loaded): .found(Found(loaded))
+        case .value(let loaded): .found(FoundValue(loaded))
         case .absent: .found(nil)
         case .lease(let lease): .lease(lease)
-        case .tooLong, .unsettled: nil
+        case .tooLarge, .notServing: nil
         case .refused: throw EngineError(.overloaded, "Cache \"\(name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())
         case .failed(let error): throw error
         }
@@ -110,41 +111,41 @@ extension UntypedCache {
 
     /// Reports the outcome of a lease to the key's owner, and waits until the value is stored.
     /// - Returns: A cached value to serve instead if the load failed, or `nil` if there is none.
-    package func end(_ lease: LoadLease, of key: HashedKey, _ end: LoadLease.End) async -> Found? {
+    package func end(_ lease: LoadLease, of key: HashedKey, _ end: LoadLease.Outcome) async -> FoundValue? {
         let fence = invalidationFence(for: key)
         return await report(end, of: lease, key).flatMap { isInvalidated($0, of: key, by: fence) ? nil : $0 }
     }
 
-    private func report(_ end: LoadLease.End, of lease: LoadLease, _ key: HashedKey) async -> Found? {
+    private func report(_ end: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
         let known = lease.old?.stamp ?? .zero
-        switch lease.lender {
-        case .nobody: return end.isFailure && !pendingRemovals.covers(key, of: self) ? await consistency.expired(key) : nil
-        case .here:
-            if end.isGone {
+        switch lease.grantor {
+        case .ungranted: return end.isFailure && !pendingRemovals.covers(key, of: self) ? await consistency.expired(key) : nil
+        case .local:
+            if end.isAbandoned {
                 loads.abandon(lease.number)
                 return nil
             }
             return await withCheckedContinuation { continuation in
                 let isAwaited = loads.deliver(end, by: lease.number) {
-                    continuation.resume(returning: $0.hasFailed ? self.standIn(key, known: known) : nil)
+                    continuation.resume(returning: $0.hasFailed ? self.staleValue(key, known: known) : nil)
                 }
-                if !isAwaited { continuation.resume(returning: end.isFailure ? standIn(key, known: known) : nil) }
+                if !isAwaited { continuation.resume(returning: end.isFailure ? staleValue(key, known: known) : nil) }
             }
-        case .at(let owner):
+        case .remote(let owner):
             let end = end.limited(to: cluster.valueBytesMax)
-            func post(_ end: LoadLease.End) -> Bool { cluster.post(message(end, of: lease, key), to: owner) }
+            func post(_ end: LoadLease.Outcome) -> Bool { cluster.post(message(end, of: lease, key), to: owner) }
             // A cancelled task cannot wait for a response, so the report is posted instead.
             if Task.isCancelled {
-                if !post(end) { _ = post(.gone) }
+                if !post(end) { _ = post(.abandoned) }
                 return nil
             }
             // If the report may not have arrived, end the lease explicitly so that other readers do not wait. Duplicates are ignored.
-            switch await cluster.call(owner, message(end, of: lease, key), patience: cluster.requestPatience) {
+            switch await cluster.call(owner, message(end, of: lease, key), timeout: cluster.defaultTimeout) {
             case .value(let stale, _, _) where end.isFailure: return stale
-            case .refused(.valueTooLarge): _ = post(.tooLong)
-            case .refused(.overloaded): _ = post(.gone)
+            case .rejected(.valueTooLarge): _ = post(.tooLarge)
+            case .rejected(.overloaded): _ = post(.abandoned)
             case .unanswered:
-                _ = post(.gone)
+                _ = post(.abandoned)
                 if end.isFailure { return await consistency.expired(key) }
             default: break
             }
@@ -153,8 +154,8 @@ extension UntypedCache {
     }
 
     /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
-    func standIn(_ key: HashedKey, known: Stamp) -> Found? {
-        guard case .value(let found) = holder.recall(key, known: known) else { return nil }
+    func staleValue(_ key: HashedKey, known: Stamp) -> FoundValue? {
+        guard case .value(let found) = keyHolder.cachedFallback(key, known: known) else { return nil }
         if found.ttlMilliseconds == 0 { counters.add(.expiredHits) }
         return found
     }
@@ -164,7 +165,7 @@ extension UntypedCache {
 
 /// Reporting the end of a lease to another peer.
 extension UntypedCache {
-    fileprivate func message(_ end: LoadLease.End, of lease: LoadLease, _ key: HashedKey) -> Message {
+    fileprivate func message(_ end: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) -> Message {
         var content = Content.tombstone()
         let outcome: Request.LeaseOutcome
         switch end {
@@ -178,33 +179,33 @@ extension UntypedCache {
         case .failed(let error):
             outcome = .failed
             content = .value(ByteBuffer(string: String("\(error)".prefix(WireLimits.messageBytesMax / 4))), ttl: nil, isFill: false)
-        case .tooLong: outcome = .tooLong
-        case .gone: outcome = .abandoned
+        case .tooLarge: outcome = .tooLarge
+        case .abandoned: outcome = .abandoned
         }
         return message(.endLease(lease.number, replacing: lease.old?.stamp ?? .zero, outcome), key: key.bytes, content: content)
     }
 }
 
 /// An error that a remote caller's loader threw. Only its description is sent over the network.
-struct CallersError: Error, CustomStringConvertible {
+struct RemoteLoaderError: Error, CustomStringConvertible {
     let description: String
 }
 
-extension LoadLease.End {
-    var isGone: Bool { if case .gone = self { true } else { false } }
+extension LoadLease.Outcome {
+    var isAbandoned: Bool { if case .abandoned = self { true } else { false } }
     var isFailure: Bool { if case .failed = self { true } else { false } }
 
     /// Classifies the lease holder's error. Cancellation and overload abandon the lease instead of failing it, so the next caller loads.
     package init(_ error: any Error) {
         let hasNotRun = Task.isCancelled || error is CancellationError || error.coded?.underlying is TooManyLoads
-        self = hasNotRun ? .gone : .failed(error)
+        self = hasNotRun ? .abandoned : .failed(error)
     }
 
     init(_ outcome: Request.LeaseOutcome, _ message: IncomingMessage) {
         switch (outcome, Content(message.content)) {
-        case (.abandoned, _): self = .gone
-        case (.tooLong, _): self = .tooLong
-        case (.failed, _): self = .failed(CallersError(description: String(decoding: message.body, as: UTF8.self)))
+        case (.abandoned, _): self = .abandoned
+        case (.tooLarge, _): self = .tooLarge
+        case (.failed, _): self = .failed(RemoteLoaderError(description: String(decoding: message.body, as: UTF8.self)))
         case (_, .value(let bytes, let ttl, _, let tags)):
             self = .loaded(.init(value: (bytes, nil), ttl: ttl, isStored: outcome == .loaded, tags: tags))
         case (_, .absence(let ttl)): self = .loaded(.init(ttl: ttl, isStored: outcome == .loaded))
@@ -214,24 +215,24 @@ extension LoadLease.End {
 
     func limited(to valueBytesMax: Int) -> Self {
         guard case .loaded(let result) = self, let value = result.value, value.bytes.readableBytes > valueBytesMax else { return self }
-        return result.isStored ? .tooLong : .gone
+        return result.isStored ? .tooLarge : .abandoned
     }
 }
 
 extension CacheRequest {
     /// Handles a remote caller's report of the outcome of its load lease.
     func endLease(_ number: UInt64, replacing known: Stamp, _ outcome: Request.LeaseOutcome) {
-        let (cache, key, reply, end) = (cache, key, reply, LoadLease.End(outcome, message))
-        guard let loads = callers.takeBack(number, of: cache, reply.connection) else { return reply.refuse(.forgotten) }
-        if end.isGone {
+        let (cache, key, reply, end) = (cache, key, reply, LoadLease.Outcome(outcome, message))
+        guard let loads = callers.removeLease(number, of: cache, reply.connection) else { return reply.reject(.forgotten) }
+        if end.isAbandoned {
             loads.abandon(number)
             return reply.send(.ok)
         }
         let isAwaited = loads.deliver(end, by: number) { result in
             guard result.hasFailed else { return reply.send(.ok) }
-            guard let found = cache.standIn(key, known: known) else { return reply.send(.loadFailed()) }
+            guard let found = cache.staleValue(key, known: known) else { return reply.send(.loadFailed()) }
             reply.send(.value(found.withTags(if: reply.acceptsTags)))
         }
-        if !isAwaited { reply.refuse(.forgotten) }
+        if !isAwaited { reply.reject(.forgotten) }
     }
 }

@@ -1,9 +1,9 @@
 internal import CoreMetrics
 
 /// A locally stored result that may be served instead of the loader's result.
-package enum Recalled: Sendable {
+package enum CachedFallback: Sendable {
     /// A stored value. If it has expired, its remaining TTL is zero.
-    case value(Found)
+    case value(FoundValue)
     /// A cached absence, which means that the loader recently found no value.
     case absence
 }
@@ -19,17 +19,17 @@ extension UntypedCache {
 
     /// Removes the stored value because the data source has a newer one that cannot be stored. Otherwise, reads would return the old value.
     package func replace(_ key: HashedKey, by removal: Content, _ fill: (Content) async -> Bool) async {
-        if key.withView(heldInfo)?.isTombstone == false { _ = await fill(removal) }
+        if key.withView(storedInfo)?.isTombstone == false { _ = await fill(removal) }
     }
 
     /// Counts an oversized value and warns once. Local waiters still receive such a value, but remote callers must load it themselves.
-    func warnOfSize(_ byteCount: Int) {
+    func warnOfOversizedValue(_ byteCount: Int) {
         counters.add(.valuesTooLarge)
         guard !hasWarnedOfSize.exchange(true, ordering: .relaxed) else { return }
         cluster.logger.warning(
             "Loaded value is too large to store; every read will load it again",
             metadata: [
-                LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(byteCount) bytes encoded; \(cluster.valueLimit)",
+                LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(byteCount) bytes encoded; \(cluster.valueLimitDescription)",
             ])
     }
 
@@ -39,20 +39,20 @@ extension UntypedCache {
         let ttl = ttl ?? options.absentFor
         if ttl > .zero { return .absence(ttl: ttl) }
         // Write a tombstone only if a value is stored. A tombstone for every unknown key would evict the ones that are needed.
-        return key.withView(heldInfo)?.isTombstone == false ? .tombstone() : nil
+        return key.withView(storedInfo)?.isTombstone == false ? .tombstone() : nil
     }
 
     /// Returns whether the stored value has a higher source version than the loaded one.
     func isOutdated(_ loaded: LoadedValue, _ key: HashedKey) -> Bool {
-        guard types.isVersioned, let stored = held(key, orExpired: true) else { return false }
+        guard types.isVersioned, let stored = storedValue(key, orExpired: true) else { return false }
         return version(of: stored) > loaded.bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
     }
 
     // MARK: Serving stale values
 
     /// Returns the stored result for a load's waiters. An expired value is marked as not stored, so that it stays out of near caches.
-    package func recall(_ key: HashedKey, known: Stamp) -> LoadResult? {
-        switch holder.recall(key, known: known) {
+    package func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
+        switch keyHolder.cachedFallback(key, known: known) {
         case .value(let found):
             var value = LoadedValue(found)
             value.isStored = found.ttlMilliseconds != 0
@@ -63,42 +63,42 @@ extension UntypedCache {
     }
 
     /// Returns the cached absence or the value in the local store, even if the value has expired.
-    package func recall(_ key: HashedKey) -> Recalled? {
+    package func cachedFallback(_ key: HashedKey) -> CachedFallback? {
         if isKnownAbsent(key) { return .absence }
-        return held(key, orExpired: true).map { .value($0) }
+        return storedValue(key, orExpired: true).map { .value($0) }
     }
 
     /// Returns whether the key has a cached absence that has not expired.
     func isKnownAbsent(_ key: HashedKey) -> Bool {
-        guard let info = key.withView(heldInfo) else { return false }
-        return info.isAbsence && !cluster.isOver(info.expiry)
+        guard let info = key.withView(storedInfo) else { return false }
+        return info.isAbsence && !cluster.hasExpired(info.expiry)
     }
 
     // MARK: Refreshing
 
-    package func isDue(_ hash: UInt64, _ info: EntryInfo) -> Bool { isDue(hash, info.stamp) { millisecondsLeft(info) } }
+    package func isRefreshDue(_ hash: UInt64, _ info: EntryInfo) -> Bool { isRefreshDue(hash, info.stamp) { millisecondsLeft(info) } }
 
-    package func isDue(_ hash: UInt64, _ found: Found) -> Bool { isDue(hash, found.stamp) { found.ttlMilliseconds } }
+    package func isDue(_ hash: UInt64, _ found: FoundValue) -> Bool { isRefreshDue(hash, found.stamp) { found.ttlMilliseconds } }
 
-    private func isDue(_ hash: UInt64, _ stamp: Stamp, left: () -> UInt64?) -> Bool {
+    private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, left: () -> UInt64?) -> Bool {
         guard let refreshPoint else { return false }
         let remaining = left(), now = cluster.milliseconds
         return !isProvisional(stamp, left: remaining)
             && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
     }
 
-    /// Returns whether the value may come from a database that lags behind another region's write (``KeyOwner/limited(_:of:_:)``). Such a
+    /// Returns whether the value may come from a database that lags behind another region's write (``KeyOwner/limitedBySourceLag(_:of:_:)``). Such a
     /// value must expire instead of being refreshed, because a refresh would read the same lagging database.
     private func isProvisional(_ stamp: Stamp, left: UInt64?) -> Bool {
         guard hasLaggingSource, let left else { return false }
         return cluster.milliseconds + left <= stamp.milliseconds + UInt64(options.sourceLag.millisecondsRoundedUp)
     }
 
-    func refreshIfDue(_ key: HashedKey, _ found: Found) { if isDue(key.hash, found) { refresh(key, above: found.stamp) } }
+    func refreshIfDue(_ key: HashedKey, _ found: FoundValue) { if isDue(key.hash, found) { refresh(key, above: found.stamp) } }
 
     /// Reloads a key that this peer owns in the background, unless its stored entry is newer than `stamp`.
     package func refresh(_ key: HashedKey, above stamp: Stamp) {
-        guard case .none = loads.progress(of: loadKey(key), guard: stamp) else { return }
+        guard case .none = loads.progress(of: loadKey(key), latestKnownStamp: stamp) else { return }
         loads.refresh(miss(key, known: stamp, replacing: stamp))
     }
 }
@@ -106,9 +106,9 @@ extension UntypedCache {
 extension KeyOwner {
     /// Shortens the TTL of a value that was loaded within `sourceLag` of a removal. The database may not have received the write yet,
     /// especially one from another region, so the value must be reloaded once the lag has passed.
-    func limited(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
-        var removed = cache.store.cacheFloor(cache.index)
-        if let info = key.withView(cache.heldInfo), info.isTombstone, !info.isAbsence { removed = max(removed, info.stamp) }
+    func limitedBySourceLag(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
+        var removed = cache.store.clearWatermark(cache.index)
+        if let info = key.withView(cache.storedInfo), info.isTombstone, !info.isAbsence { removed = max(removed, info.stamp) }
         guard removed > .zero else { return content }
         let end = removed.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
         guard end > lease.milliseconds else { return content }

@@ -36,23 +36,23 @@ struct NestedBatchRead: Sendable {
         if let outcome = privateLoads?.outcome(of: key.bytes) { return outcome }
         if isRecursive, batcher.isLoading(key.bytes) { return try await readPrivately(key, callerCanLoad: callerCanLoad) }
         return try await race(after: delay(for: [key.hash])) {
-            try await cache.sharedOutcome(key, offers: callerCanLoad)
+            try await cache.sharedOutcome(key, callerCanLoad: callerCanLoad)
         } against: {
             try await readPrivately(key, callerCanLoad: callerCanLoad)
         } discard: {
-            if case .lease(let lease) = $0 { _ = await cache.end(lease, of: key, .gone) }
+            if case .lease(let lease) = $0 { _ = await cache.end(lease, of: key, .abandoned) }
         }
     }
 
     /// Only the keys of other peers race a private load here. Missing keys that this peer owns pass through ``read(_:callerCanLoad:)``,
     /// and loading them in both places would double the loader's calls at each level of nesting.
-    func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
+    func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let routing = cache.cluster.routing, indices = 0..<keys.count
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
         if remote.isEmpty || cache.scheme != nil { return try await cache.consistency.readMany(keys) }
         let remoteKeys = select(remote, of: keys)
         async let remoteAnswers = readRemote(remoteKeys)
-        var answers = [ManyAnswer](repeating: .open, count: keys.count)
+        var answers = [BatchResult](repeating: .unresolved, count: keys.count)
         for (index, answer) in zip(own, try await cache.consistency.readMany(select(own, of: keys))) { answers[index] = answer }
         for (index, answer) in zip(remote, try await remoteAnswers) { answers[index] = answer }
         return answers
@@ -64,16 +64,16 @@ struct NestedBatchRead: Sendable {
         return selected
     }
 
-    private func readRemote(_ keys: KeyList) async throws -> [ManyAnswer] {
+    private func readRemote(_ keys: KeyList) async throws -> [BatchResult] {
         try await race(after: delay(for: keys.hashes)) {
             try await cache.consistency.readMany(keys)
         } against: {
-            var answers = [ManyAnswer](repeating: .absent, count: keys.count)
+            var answers = [BatchResult](repeating: .absent, count: keys.count)
             let outcomes = try await cache.loadMany(count: keys.count) { index in
                 try await cache.prepare(keys.key(index).bytes)
                 return try await readPrivately(keys.key(index), callerCanLoad: false)
             }
-            for case (let index, .found(let found?)) in outcomes { answers[index] = .other(ManyFound(found, keys.key(index), nil)) }
+            for case (let index, .found(let found?)) in outcomes { answers[index] = .cacheable(BatchValue(found, keys.key(index), nil)) }
             return answers
         }
     }
@@ -85,9 +85,9 @@ struct NestedBatchRead: Sendable {
 
     /// Returns the cached value or calls the loader. Never waits for a load that was started by another read.
     private func readPrivately(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
-        if let found = try? await cache.readHeldUncounted(key) { return .found(found) }
+        if let found = try? await cache.readCachedUncounted(key) { return .found(found) }
         try Task.checkCancellation()
-        if callerCanLoad { return .lease(LoadLease(lender: .nobody)) }
+        if callerCanLoad { return .lease(LoadLease(grantor: .ungranted)) }
         let result = await PrivateLoads.$joining.withValue(privateLoads) {
             await cache.loadUnstored(key, by: loader, stamp: cache.cluster.mint(above: .zero))
         }

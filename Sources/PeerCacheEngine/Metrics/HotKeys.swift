@@ -10,7 +10,7 @@ package final class HotKeys: Sendable {
         /// The estimated reads of each key. A new key replaces the least-read one and inherits its count, which is recorded as the error.
         var counts: [Key: (count: Double, error: Double)] = [:]
         var total = 0.0
-        /// The number of samples offered while the total was above ``manyReads``.
+        /// The number of samples offered while the total was above ``thinningThreshold``.
         var samples = 0
     }
     private enum Sampled: Int, CaseIterable, Sendable { case reads }
@@ -20,7 +20,7 @@ package final class HotKeys: Sendable {
     static let sampling: UInt64 = 64
     package static let halfLifeSeconds = 30.0
     /// Above this total, which is about 100,000 reads per second, only one in ``thinning`` samples is kept, with a higher weight.
-    private static let manyReads = 4_000_000.0
+    private static let thinningThreshold = 4_000_000.0
     private static let thinning = 8
 
     private let state = Lock(State())
@@ -34,12 +34,12 @@ package final class HotKeys: Sendable {
     }
 
     /// Like ``read(_:_:)`` for each key of a batch. Unresolved keys are skipped, because they are counted when read individually.
-    package func read(_ keys: KeyList, _ answers: [ManyAnswer], _ cache: CacheIndex) {
+    package func read(_ keys: KeyList, _ answers: [BatchResult], _ cache: CacheIndex) {
         // One multiplication is not enough here: for batches of a fixed size, the first index would visit only a few positions.
         let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* 0x9E37_79B9_7F4A_7C15
         let first = ((scrambled ^ scrambled >> 32) &* 0x9E37_79B9_7F4A_7C15) >> 58
         for index in stride(from: Int(first), to: keys.count, by: Int(Self.sampling)) {
-            if case .open = answers[index] { continue }
+            if case .unresolved = answers[index] { continue }
             add(Key(cache: cache, bytes: Array(keys.bytes[keys[index]])), standingFor: Double(Self.sampling))
         }
     }
@@ -48,7 +48,7 @@ package final class HotKeys: Sendable {
     package func add(_ key: Key, standingFor count: Double) {
         _ = state.withLockIfAvailable { state in
             var count = count
-            if state.total > Self.manyReads {
+            if state.total > Self.thinningThreshold {
                 state.samples &+= 1
                 guard state.samples % Self.thinning == 0 else { return }
                 count *= Double(Self.thinning)
@@ -66,7 +66,7 @@ package final class HotKeys: Sendable {
     }
 
     /// Decays the counts. Call this every ten seconds.
-    package func age() {
+    package func decay() {
         let factor = 0.793_700_526  // The cube root of 1/2.
         state.withLock { state in
             state.total *= factor

@@ -6,19 +6,19 @@
 /// remaining case, where an owner is partitioned and does not know it.
 package final class NearCoherence: Sendable {
     /// The number of shards of the sharer directory. Sharding reduces lock contention between event loops.
-    private static let partCount = 16
+    private static let shardCount = 16
     /// The longest expected transit time of a response. An entry's lifetime starts on arrival, so the owner tracks it this much longer.
     private static let transitMilliseconds: UInt64 = 10_000
 
     /// The state that an owner keeps for each reading peer.
-    private final class Receiver: Sendable {
+    private final class Reader: Sendable {
         let peer: PeerID
         /// The reader's bit in a set of sharers. With more than 64 readers, some share a bit and receive each other's invalidations.
         let bit: UInt64
         /// The sequence number of the last invalidation.
         let number: Atomic<UInt64>
         /// Whether an invalidation was lost, so that the reader must be sent a full invalidation.
-        let isBehind = Atomic(false)
+        let hasMissedInvalidation = Atomic(false)
 
         init(_ peer: PeerID, bit: UInt64, number: UInt64) {
             self.peer = peer
@@ -31,16 +31,16 @@ package final class NearCoherence: Sendable {
         /// Skips a sequence number, so that the reader detects a gap in the next message.
         func skip() {
             _ = next()
-            isBehind.store(true, ordering: .relaxed)
+            hasMissedInvalidation.store(true, ordering: .relaxed)
         }
     }
-    private final class Part: Sendable {
+    private final class Shard: Sendable {
         let directory: Lock<SharerDirectory>
 
         init(bytesMax: Int) { directory = Lock(SharerDirectory(bytesMax: bytesMax)) }
     }
     private struct Receivers {
-        var byPeer: [PeerID: Receiver] = [:]
+        var byPeer: [PeerID: Reader] = [:]
         var count: UInt64 = 0
     }
 
@@ -49,18 +49,18 @@ package final class NearCoherence: Sendable {
     private let table: RoutingTable
     private let clock: ClusterClock
     private let counters: StripedCounters<PeerCounter>
-    private let parts: [Part]
+    private let parts: [Shard]
     private let receivers = Lock(Receivers())
     /// Whether a repair has happened, so that the next tick must send all readers a full invalidation.
     private let isRepaired = Atomic(false)
     /// The sequence of invalidations received from each owner.
-    private let heard = Lock<[PeerID: InvalidationSequence]>([:])
+    private let receivedSequences = Lock<[PeerID: InvalidationSequence]>([:])
 
     init(
         near: NearStore, cluster: Cluster, bytesMax: Int
     ) {
         (self.near, directory, table, clock, counters) = (near, cluster.directory, cluster.table, cluster.clock, cluster.counters)
-        parts = (0..<Self.partCount).map { _ in Part(bytesMax: bytesMax / Self.partCount) }
+        parts = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
 
     // MARK: As owner
@@ -68,7 +68,7 @@ package final class NearCoherence: Sendable {
     /// Registers a peer that is about to receive a key's value and may keep it for `nearFor`. To rule out a concurrent write, the caller
     /// must read the value, or recheck its stamp, after this returns.
     /// - Returns: The invalidation sequence number for the response.
-    func share(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: Duration) -> UInt64 {
+    func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: Duration) -> UInt64 {
         let receiver = receiver(peer), now = ClusterClock.coarseMilliseconds
         let until = (now &+ Self.transitMilliseconds).addingReportingOverflow(UInt64(nearFor.millisecondsRoundedUp))
         let displaced = part(hash).directory.withLock {
@@ -77,35 +77,37 @@ package final class NearCoherence: Sendable {
         if let displaced {
             counters.add(.sharersDisplaced)
             // The directory can no longer track the displaced key, so invalidate it regardless of its stamp.
-            tell(displaced.sharers, .key(hash: displaced.hash, below: Stamp(clock: clock.mint(above: 0), origin: .max)))
+            sendInvalidation(displaced.sharers, .key(hash: displaced.hash, below: Stamp(clock: clock.mint(above: 0), origin: .max)))
         }
         return receiver.number.load(ordering: .relaxed)
     }
 
     /// Sends invalidations to the readers of a key whose value was replaced, or was reloaded after being dropped.
     func changed(_ hash: UInt64, _ stamp: Stamp) {
-        let sharers = part(hash).directory.withLock { $0.changed(hash, clock: stamp.clock, now: ClusterClock.coarseMilliseconds) }
-        if sharers != 0 { tell(sharers, .key(hash: hash, below: stamp)) }
+        let sharers = part(hash).directory.withLock {
+            $0.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseMilliseconds)
+        }
+        if sharers != 0 { sendInvalidation(sharers, .key(hash: hash, below: stamp)) }
     }
 
     /// Invalidates near-cache entries after a slot was repaired, because its keys may have changed without individual invalidations.
     func repaired(_ slot: Slot) {
-        near.suspect(CollectionOfOne(slot))
+        near.markPossiblyStale(CollectionOfOne(slot))
         // Repairs come in bursts after a partition, so they are coalesced into one invalidation at the next tick.
         if table.routing.placement.owner(of: slot) == table.routing.me { isRepaired.store(true, ordering: .relaxed) }
     }
 
     /// Invalidates all near-cache entries that other peers have received from this peer.
-    package func changedEverything() {
+    package func invalidateAll() {
         for part in parts { part.directory.withLock { $0.removeAll() } }
-        tell(.max, .everything)
+        sendInvalidation(.max, .everything)
     }
 
-    private func tell(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
+    private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
         for receiver in receivers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) { tell(receiver, subject) }
     }
 
-    private func tell(_ receiver: Receiver, _ subject: WireInvalidation.Subject) {
+    private func tell(_ receiver: Reader, _ subject: WireInvalidation.Subject) {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = directory.connection(to: receiver.peer)?.post { _, frames in
             frames.append(WireInvalidation(subject, number: receiver.next()))
@@ -113,50 +115,50 @@ package final class NearCoherence: Sendable {
         if isSent == true { counters.add(.invalidationsSent) } else { receiver.skip() }
     }
 
-    private func receiver(_ peer: PeerID) -> Receiver {
+    private func receiver(_ peer: PeerID) -> Reader {
         receivers.withLock { receivers in
             if let receiver = receivers.byPeer[peer] { return receiver }
             receivers.count &+= 1
             // Start from the clock, so that the numbers are above any that the peer received before its state was discarded.
-            let receiver = Receiver(peer, bit: 1 << (receivers.count % 64), number: clock.reading())
+            let receiver = Reader(peer, bit: 1 << (receivers.count % 64), number: clock.reading())
             receivers.byPeer[peer] = receiver
             return receiver
         }
     }
 
-    private func part(_ hash: UInt64) -> Part { parts[Int(truncatingIfNeeded: hash >> 32) & (Self.partCount - 1)] }
+    private func part(_ hash: UInt64) -> Shard { parts[Int(truncatingIfNeeded: hash >> 32) & (Self.shardCount - 1)] }
 
     // MARK: As reader
 
     /// Returns whether a response may be near-cached. The owner must allow it, and all of its earlier invalidations must have arrived.
-    func mayKeep(_ number: UInt64, from owner: PeerID) -> Bool {
+    func mayCache(_ number: UInt64, from owner: PeerID) -> Bool {
         guard number != 0 else { return false }
-        if heard.withLock({ $0[owner, default: InvalidationSequence()].expect(number) }) { return true }
+        if receivedSequences.withLock({ $0[owner, default: InvalidationSequence()].recordResponse(number) }) { return true }
         foundGap(of: owner)
         return false
     }
 
     func received(_ invalidation: WireInvalidation, from owner: PeerID) {
         counters.add(.invalidationsReceived)
-        let isComplete = heard.withLock { $0[owner, default: InvalidationSequence()].received(invalidation.number) }
+        let isComplete = receivedSequences.withLock { $0[owner, default: InvalidationSequence()].recordInvalidation(invalidation.number) }
         if !isComplete { foundGap(of: owner) }
         switch invalidation.subject {
-        case .everything: suspect(owner)
+        case .everything: invalidateEntries(owner)
         case .key(let hash, let stamp):
             // A stamp that is too far in the future would raise a watermark that rejects all new entries.
-            if clock.accepts(stamp) { near.invalidate(hash: hash, upTo: stamp) } else { suspect(owner) }
+            if clock.accepts(stamp) { near.invalidate(hash: hash, upTo: stamp) } else { invalidateEntries(owner) }
         }
     }
 
     private func foundGap(of owner: PeerID) {
         counters.add(.invalidationGaps)
-        suspect(owner)
+        invalidateEntries(owner)
     }
 
     /// Invalidates all local near-cache entries for the slots of an owner, because they may be stale.
-    private func suspect(_ owner: PeerID) {
+    private func invalidateEntries(_ owner: PeerID) {
         let placement = table.routing.placement
-        near.suspect(Slot.all.filter { placement.owner(of: $0) == owner })
+        near.markPossiblyStale(Slot.all.filter { placement.owner(of: $0) == owner })
     }
 
     // MARK: Connections and members
@@ -164,16 +166,16 @@ package final class NearCoherence: Sendable {
     /// Handles a broken connection, on which invalidations may have been lost in either direction.
     package func closed(to peer: PeerID) {
         if let receiver = receivers.withLock({ $0.byPeer[peer] }) { receiver.skip() }
-        suspect(peer)
+        invalidateEntries(peer)
     }
 
     /// Sends a full invalidation to the readers that missed a message, once they are connected. Called every 100 ms.
     package func tick() {
-        if isRepaired.exchange(false, ordering: .relaxed) { changedEverything() }
+        if isRepaired.exchange(false, ordering: .relaxed) { invalidateAll() }
         let view = table.routing.view
         let lagging = receivers.withLock { receivers in
             let lagging = receivers.byPeer.values.filter {
-                $0.isBehind.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil
+                $0.hasMissedInvalidation.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil
             }
             for peer in receivers.byPeer.keys where view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil {
                 receivers.byPeer[peer] = nil
@@ -181,10 +183,10 @@ package final class NearCoherence: Sendable {
             return lagging
         }
         for receiver in lagging {
-            receiver.isBehind.store(false, ordering: .relaxed)
+            receiver.hasMissedInvalidation.store(false, ordering: .relaxed)
             tell(receiver, .everything)
         }
-        heard.withLock { heard in
+        receivedSequences.withLock { heard in
             for owner in heard.keys where view?.member(owner)?.status.isPresent != true && directory.connection(to: owner) == nil {
                 heard[owner] = nil
             }

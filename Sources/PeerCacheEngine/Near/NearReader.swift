@@ -31,17 +31,17 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     /// A hit is sampled if the scrambled count of its stripe is at most this value.
     private let sampleThreshold: UInt64
     /// Whether the near cache is enabled and stores decoded values.
-    @usableFromInline package let isOn: Bool
+    @usableFromInline package let storesDecodedValues: Bool
     /// Whether the near cache is enabled and stores encoded values, so that each reader decodes its own object.
-    @usableFromInline package let isEncoded: Bool
+    @usableFromInline package let storesEncodedValues: Bool
 
     package init(_ core: UntypedCache) {
         store = .passUnretained(core.near)
         counters = .passUnretained(core.counters.storage)
         secret = core.secret.address
         cache = core.index.value
-        isOn = core.keepsNear && !core.copiesObjects
-        isEncoded = core.keepsNear && core.copiesObjects
+        storesDecodedValues = core.keepsNear && !core.copiesObjects
+        storesEncodedValues = core.keepsNear && core.copiesObjects
         sampler = .passUnretained(core.sampler)
         let sampling = UInt64(clamping: core.options.nearSampling)
         sampleThreshold = sampling == 0 ? 0 : UInt64.max >> (UInt64.bitWidth - (sampling - 1).leadingZeroBitCount)
@@ -72,7 +72,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
             }
             let count = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) }
             // Multiplying by the golden ratio spreads the samples. A fixed interval would always pick the same key of a repeated batch.
-            if count &* 0x9E37_79B9_7F4A_7C15 <= sampleThreshold { sampler._withUnsafeGuaranteedRef { $0.note(key, clock: hit.clock) } }
+            if count &* 0x9E37_79B9_7F4A_7C15 <= sampleThreshold { sampler._withUnsafeGuaranteedRef { $0.record(key, clock: hit.clock) } }
             return Hit(object: hit.object, line: hit.line)
         }
     }

@@ -19,7 +19,7 @@ final class NearSampler: Sendable {
     init(clock: ClusterClock) { hybrid = clock }
 
     /// Records a sampled hit. This allocates, which is acceptable because few hits are sampled.
-    func note(_ key: UnsafeRawBufferPointer, clock: UInt64) {
+    func record(_ key: UnsafeRawBufferPointer, clock: UInt64) {
         let sample = Sample(key: Array(key), clock: clock, hit: hybrid.reading())
         _ = waiting.withLockIfAvailable { if $0.count < Self.waitingMax { $0.append(sample) } }
     }
@@ -41,7 +41,7 @@ extension UntypedCache {
         for sample in samples { hotKeys.add(HotKeys.Key(cache: index, bytes: sample.key), standingFor: count) }
         cluster.tasks.start {
             for sample in samples {
-                guard let ownerValue = await self.heldByOwner(sample.key) else { continue }
+                guard let ownerValue = await self.ownerClock(sample.key) else { continue }
                 // Count staleness first, so that a reader of the counters that sees the sample also sees whether it was stale.
                 if ownerValue > sample.clock, ownerValue <= sample.hit { self.counters.add(.nearStale) }
                 self.counters.add(.nearSamples)
@@ -50,11 +50,11 @@ extension UntypedCache {
     }
 
     /// Returns the clock of the owner's value or tombstone for a key, or `nil` if the owner has neither or does not respond.
-    private func heldByOwner(_ key: [UInt8]) async -> UInt64? {
+    private func ownerClock(_ key: [UInt8]) async -> UInt64? {
         let key = self.key(key)
         guard let owner = cluster.routing.owner(key.hash) else { return nil }
-        if owner == cluster.me { return key.withView(heldInfo)?.stamp.clock }
-        switch await cluster.call(owner, message(.inspect, key: key.bytes), patience: cluster.requestPatience) {
+        if owner == cluster.me { return key.withView(storedInfo)?.stamp.clock }
+        switch await cluster.call(owner, message(.inspect, key: key.bytes), timeout: cluster.defaultTimeout) {
         case .inspected(.stored(let stamp, _)), .inspected(.missing(_, _, let stamp)): return stamp > .zero ? stamp.clock : nil
         default: return nil
         }

@@ -1,23 +1,24 @@
 /// Serves the requests of other peers for many keys at once.
 extension KeyOwner {
     func serveGetMany(_ request: CacheRequest, keepsNear: Bool) {
-        guard let keys = WireKeys(request.message.body) else { return request.reply.refuse(.malformed) }
+        guard let keys = WireKeys(request.message.body) else { return request.reply.reject(.malformed) }
         let routing = cluster.routing, now = cluster.clock.tick()
         let reader = keepsNear ? request.reply.connection.peer : nil, hashes = keys.map { cache.secret.hash($0) }
         cache.counters.add(.served, UInt64(keys.count))
         let withTags = keepsNear && request.reply.acceptsTags
         var items = BatchItems(count: keys.count, withTags: withTags), missing: [(index: Int, key: HashedKey)] = []
         for (index, bytes) in keys.enumerated() {
-            if index % ByteStore.prefetched == 0 { cache.store.prefetch(hashes[index...].prefix(ByteStore.prefetched)) }
+            if index % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[index...].prefix(ByteStore.prefetchBatchSize)) }
             let key = KeyView(bytes: bytes, hash: hashes[index])
             var due: Stamp?
             let answer = read(key.hash, routing) {
-                let isStored = cache.visitHeld(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
+                let isStored = cache.visitStored(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
                     info, content, near in
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
                     if keepsNear { items.note(near: near) }
-                    if cache.isDue(key.hash, info) { due = info.stamp }
-                    var lifetime = keepsNear ? WireItem.Life(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
+                    if cache.isRefreshDue(key.hash, info) { due = info.stamp }
+                    var lifetime =
+                        keepsNear ? WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
                     content.withUnsafeBytes { content in
                         let (tags, value) = info.split(content)
                         if withTags, !tags.isEmpty { lifetime?.tags = ValueTags(tags) ?? .tooMany }
@@ -29,7 +30,7 @@ extension KeyOwner {
             switch answer {
             case .found: if let due { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: due) }
             case .takingOver, .refused: break  // The caller will retry this key individually.
-            case .later: missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))
+            case .needsLoad: missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))
             case .absent: items.append(unloaded: index)
             }
         }
@@ -45,7 +46,7 @@ extension KeyOwner {
         let deadline = request.message.timeout.map { ClusterClock.monotonicNanoseconds &+ $0 / 10 * 9 } ?? .max
         let items = Lock(storedItems)
         guard let ticket = callers.enter(cache, for: reply) else { return cache.answer(reply, with: .refused) }
-        let isStarted = callers.start(reply, in: callers.batchAnswers) {
+        let isStarted = callers.start(reply, in: callers.batchTasks) {
             defer { callers.leave(ticket, for: reply) }
             do {
                 _ = try await cache.loadMany(count: missing.count, until: deadline) { position in
@@ -75,7 +76,7 @@ extension KeyOwner {
 
     /// Serves a batch of writes. This is supported only if the writes need no acknowledgement from replicas or the tier.
     func serveWriteMany(_ request: CacheRequest, begun: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
-        guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.refuse(.unsupported) }
+        guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
         // The caller journals all writes under the first stamp, so a replication round must not end in the middle of the batch.
         let bufferIndex = cache.writes.copies.began()
@@ -89,7 +90,7 @@ extension KeyOwner {
             let key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: begun.clock) }
             let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: pairTTL, isFill: false)
-            let write = Write(content: content, limit: request.message.writeLimit, begun: begun)
+            let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, begun: begun)
             let stored = writeNow(write, to: key)
             if first == .zero { first = stored.stamp }
             left.append(stored.status == .ok || stored.status == .superseded ? 0 : 1)
@@ -120,7 +121,7 @@ private struct BatchItems: Sendable {
 
     mutating func append(unloaded index: Int) { WireItems.append(unloaded: index, to: &bytes) }
 
-    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ lifetime: WireItem.Life?) {
+    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ lifetime: WireItem.NearCacheMetadata?) {
         if bytes.count + value.count + (lifetime?.tags.bytes.count ?? 0) <= Self.bytesMax {
             WireItems.append(index, value, lifetime, to: &bytes)
         }
@@ -135,10 +136,11 @@ private struct BatchItems: Sendable {
         switch result {
         case .value(let loaded):
             let tags = withTags ? loaded.tags : .empty
-            let lifetime = near == nil ? nil : WireItem.Life(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
+            let lifetime =
+                near == nil ? nil : WireItem.NearCacheMetadata(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
             loaded.bytes.withUnsafeReadableBytes { append(index, $0, lifetime) }
         case .absent: if hasLoader { WireItems.append(absent: index, to: &bytes) } else { append(unloaded: index) }
-        case .lease, .tooLong, .unsettled, .refused, .failed: break
+        case .lease, .tooLarge, .notServing, .refused, .failed: break
         }
     }
 

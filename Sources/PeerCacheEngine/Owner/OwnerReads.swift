@@ -12,8 +12,8 @@ package struct KeyOwner: KeyHolder {
     func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, keepsNear: Bool) {
         let cache = cache, reply = request.reply, routing = cluster.routing
         let callerCanLoad = loader == .caller || (loader == .callerIfOwnerCannot && cache.loader == nil)
-        let answer = read(request.hash, routing, offers: callerCanLoad) {
-            request.answerHeld(keepsNear: keepsNear, refreshes: true, else: .noLoader) ? () : nil
+        let answer = read(request.hash, routing, callerCanLoad: callerCanLoad) {
+            request.respondWithStoredValue(keepsNear: keepsNear, refreshes: true, else: .noLoader) ? () : nil
         }
         switch answer {
         case .refused: return reply.send(.notOwner(placement: routing.digest))
@@ -22,17 +22,17 @@ package struct KeyOwner: KeyHolder {
                 if found != nil { cache.counters.add(.served) }
                 reply.send(found.map { .value($0.withTags(if: withTags)) } ?? cache.cluster.notOwner)
             }
-        case .found, .absent, .later: cache.counters.add(.served)
+        case .found, .absent, .needsLoad: cache.counters.add(.served)
         }
         if case .found = answer { return }
         let key = request.key, miss = cache.missReason(key)
         if case .absent = answer { return reply.send(.noLoader(miss: miss)) }
-        request.callers.joinLoad(key, of: cache, for: reply, offers: callerCanLoad) { result in
+        request.callers.joinLoad(key, of: cache, for: reply, callerCanLoad: callerCanLoad) { result in
             switch result {
             // The backing store has no value either, but the caller may have a loader.
             case .absent where cache.backingStore != nil && cache.loader == nil && !callerCanLoad: reply.send(.noLoader(miss: miss))
             case .value(let loaded) where loaded.isStored && loaded.bytes.readableBytes > WireLimits.chunkBytes:
-                cache.answerLarge(
+                cache.respondWithLargeValue(
                     key, byteCount: loaded.bytes.readableBytes, reply, keepsNear: keepsNear, withTags: reply.acceptsTags, miss: miss,
                     else: .noLoader)
             default:
@@ -44,10 +44,10 @@ package struct KeyOwner: KeyHolder {
 
     /// Answers a caller that cannot reach the owner. A replica that may have missed a write reports a miss, and nothing is loaded.
     func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
-        let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isReached($0) } ?? true
-        guard mayUseHeld(request.hash), isOwnerConnected else { return request.reply.send(.absent()) }
+        let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
+        guard isLocalCopyUsable(request.hash), isOwnerConnected else { return request.reply.send(.absent()) }
         cache.counters.add(.served)
-        if !request.answerHeld(orExpired: allowsExpired) { request.answerAbsent() }
+        if !request.respondWithStoredValue(orExpired: allowsExpired) { request.respondWithMiss() }
     }
 
     // MARK: Reads
@@ -57,8 +57,8 @@ package struct KeyOwner: KeyHolder {
         case found(Value)
         /// The key has no value, and this peer has no way to load it.
         case absent
-        /// The key is not stored. ``UntypedCache/joinLoad(_:known:offers:)`` will find or load it.
-        case later
+        /// The key is not stored. ``UntypedCache/joinLoad(_:known:callerCanLoad:)`` will find or load it.
+        case needsLoad
         /// This peer does not have the key's slot yet. ``KeyOwner/readFromTakeoverSource(_:completion:)`` may find the value.
         case takingOver
         /// This peer does not serve the key's slot.
@@ -66,63 +66,67 @@ package struct KeyOwner: KeyHolder {
     }
 
     /// - Parameters:
-    ///   - offers: Whether the caller can load the key itself.
+    ///   - callerCanLoad: Whether the caller can load the key itself.
     ///   - lookUp: Reads the value from the local store, in the form that the caller needs.
-    package func read<Value>(_ hash: UInt64, _ routing: Routing, offers: Bool = false, lookUp: () -> Value?) -> Answer<Value> {
+    package func read<Value>(_ hash: UInt64, _ routing: Routing, callerCanLoad: Bool = false, lookUp: () -> Value?) -> Answer<Value> {
         let admission = cache.replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
         guard admission == .admitted else { return admission == .takingOver ? .takingOver : .refused }
         if let value = lookUp() {
             recordRead(hash)
             return .found(value)
         }
-        if offers || cache.maySupply { return .later }
+        if callerCanLoad || cache.hasDataSource { return .needsLoad }
         // The miss is only authoritative if the slot was not handed off and released meanwhile.
         return cache.replicator.isServing(hash) ? .absent : .refused
     }
 
     /// Returns the stored value of a key for a caller in this process.
-    package func held(_ key: HashedKey) -> Found? {
-        guard let found = cache.held(key) else { return nil }
+    package func held(_ key: HashedKey) -> FoundValue? {
+        guard let found = cache.storedValue(key) else { return nil }
         cache.refreshIfDue(key, found)
         return found
     }
 
     /// Resolves a miss for all waiters. It tries a cached absence, the local store, the tier, and finally the loader, whose result is
     /// stored and replicated.
-    package func findOrLoad(_ key: HashedKey, lease: Lease) async -> LoadResult {
-        if cache.recalls || cache.loads.canLend(lease.stamp), mayUseHeld(key.hash), cache.isKnownAbsent(key) { return .absent }
+    package func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
+        if cache.mayServeStale || cache.loads.canGrantLease(lease.stamp), isLocalCopyUsable(key.hash), cache.isKnownAbsent(key) {
+            return .absent
+        }
         // Check the store again, because an earlier load may have finished after the reader's miss but before it joined. If the key has
         // moved to another owner, the waiters still get the result, but `fill` does not store it.
-        if cache.replicator.isServing(key.hash), let found = cache.held(key), found.stamp > lease.replaced {
+        if cache.replicator.isServing(key.hash), let found = cache.storedValue(key), found.stamp > lease.replaced {
             return .value(LoadedValue(found))
         }
-        guard cache.replicator.isServing(key.hash) || cache.canLoad(lease.stamp) else { return .unsettled }
+        guard cache.replicator.isServing(key.hash) || cache.canLoad(lease.stamp) else { return .notServing }
         let recovery = await readThrough(key, lease)
         if case .found(let recovered) = recovery { return .value(recovered) }
-        let result = await cache.askSource(key, lease: lease.stamp) {
-            mayUseHeld(key.hash) ? cache.held(key, orExpired: true) : nil
+        let result = await cache.loadFromSource(key, lease: lease.stamp) {
+            isLocalCopyUsable(key.hash) ? cache.storedValue(key, orExpired: true) : nil
         } fill: { content in
             fill(content, to: key, lease, writesBehind: !(recovery.isNothing && content.isRemoval))
         }
         if let result { return result }
         // Every caller that could load the key has gone. That does not prove that the key is absent, because another peer may have it, or
         // it may have been written since.
-        guard cache.replicator.isServing(key.hash) else { return .unsettled }
-        return cache.held(key).map { .value(LoadedValue($0)) } ?? .absent
+        guard cache.replicator.isServing(key.hash) else { return .notServing }
+        return cache.storedValue(key).map { .value(LoadedValue($0)) } ?? .absent
     }
 
     /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
-    package func mayUseHeld(_ hash: UInt64) -> Bool {
-        cache.replicator.access(to: hash).isReadable(isHolder: cluster.routing.isHolder(Slot(hash: hash), copies: cache.options.copies))
+    package func isLocalCopyUsable(_ hash: UInt64) -> Bool {
+        cache.replicator.access(to: hash).isReadable(isReplica: cluster.routing.isReplica(Slot(hash: hash), copies: cache.options.copies))
     }
 
-    package func recall(_ key: HashedKey, known: Stamp) -> Recalled? { mayUseHeld(key.hash) ? cache.recall(key) : nil }
+    package func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback? {
+        isLocalCopyUsable(key.hash) ? cache.cachedFallback(key) : nil
+    }
 
-    package func isHeld(_ hash: UInt64) -> Bool { cache.replicator.holds(Slot(hash: hash)) }
+    package func hasSlot(_ hash: UInt64) -> Bool { cache.replicator.holds(Slot(hash: hash)) }
 
     /// Stores and replicates a result from the loader or the tier. Returns `false` if a newer write or placement has superseded it.
-    package func fill(_ content: Content, to key: HashedKey, _ lease: Lease, writesBehind: Bool) -> Bool {
-        let content = cache.hasLaggingSource ? limited(content, of: key, lease.stamp) : content
+    package func fill(_ content: Content, to key: HashedKey, _ lease: LoadToken, writesBehind: Bool) -> Bool {
+        let content = cache.hasLaggingSource ? limitedBySourceLag(content, of: key, lease.stamp) : content
         guard cache.replicator.access(to: key.hash).mayFill(loadedUnder: lease.placement, current: cluster.routing.digest) else {
             return false
         }
@@ -131,7 +135,7 @@ package struct KeyOwner: KeyHolder {
                 if case .value(let value, _, _, _) = content {
                     // Skip an outdated version without raising the eviction watermark. It is not replicated, so it cannot return later.
                     let version = cache.store.sourceVersion(value, cache.index)
-                    guard version == 0 || cache.store.wants(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
+                    guard version == 0 || cache.store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
                     else {
                         return .superseded
                     }
@@ -140,18 +144,18 @@ package struct KeyOwner: KeyHolder {
             }
         }
         // A removal succeeds even if its tombstone was dropped, because the eviction watermark still rejects older writes.
-        guard result == .stored || content.isRemoval && result == .forgotten else {
+        guard result == .stored || content.isRemoval && result == .discarded else {
             cache.counters.add(.fillsForgotten)
             return false
         }
         // Near caches may still have an older value, even though this peer has evicted it.
-        outdateNearCopies(of: key, below: lease.stamp)
-        send(content, of: key, stamp: lease.stamp, to: otherHolders(key.hash))
-        if writesBehind { cache.backingStore?.writeBehind(HeldKey(key, of: cache), hash: key.hash, lease.stamp) }
+        invalidateNearEntries(of: key, below: lease.stamp)
+        send(content, of: key, stamp: lease.stamp, to: otherReplicas(key.hash))
+        if writesBehind { cache.backingStore?.writeBehind(OwnedKey(key, of: cache), hash: key.hash, lease.stamp) }
         return true
     }
 
-    func readThrough(_ key: HashedKey, _ lease: Lease) async -> ReadThrough {
+    func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> ReadThrough {
         // A refresh skips the backing store, which would only return the value that is being replaced.
         guard let store = cache.backingStore, lease.replaced == .zero, cache.replicator.isServing(key.hash) else { return .unknown }
         return await store.readThrough(key, for: self, lease)
@@ -167,30 +171,30 @@ extension UntypedCache {
     /// Starts or joins the load of a key that this peer owns, and waits for its result.
     /// - Parameters:
     ///   - known: The latest stamp that the caller knows for the key.
-    ///   - offers: Whether the caller can load the key itself, in which case it may be granted the lease.
-    package func joinLoad(_ key: HashedKey, known: Stamp = .zero, offers: Bool) async -> LoadResult {
-        await loads.wait { joinLoad(key, known: known, offers: offers, waiter: $0) }
+    ///   - callerCanLoad: Whether the caller can load the key itself, in which case it may be granted the lease.
+    package func joinLoad(_ key: HashedKey, known: Stamp = .zero, callerCanLoad: Bool) async -> LoadResult {
+        await loads.wait { joinLoad(key, known: known, callerCanLoad: callerCanLoad, waiter: $0) }
     }
 
     /// Starts or joins a load without suspending. `waiter` may get a cached result instead if the loader fails, is slow or is not needed.
     /// - Returns: The ID with which the wait can be abandoned.
-    package func joinLoad(_ key: HashedKey, known: Stamp, offers: Bool, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
+    package func joinLoad(_ key: HashedKey, known: Stamp, callerCanLoad: Bool, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         var miss = missCheckingTags { self.miss(key, known: max(known, $0)) }
-        miss.canLoad = offers
-        guard recalls || offers else { return loads.join(miss, waiter: waiter) }
+        miss.canLoad = callerCanLoad
+        guard mayServeStale || callerCanLoad else { return loads.join(miss, waiter: waiter) }
         var softTimeout: Duration?
-        if let fallback = recall(key, known: known) {
+        if let fallback = cachedFallback(key, known: known) {
             guard case .value(let value) = fallback, !value.isStored else {
                 waiter(fallback)
                 return 0
             }
-            let progress = loads.progress(of: miss.key, guard: miss.guardStamp)
+            let progress = loads.progress(of: miss.key, latestKnownStamp: miss.latestKnownStamp)
             // If the caller can load the key itself and no load is running, it loads immediately instead of taking the stale value.
-            let isFirst = offers && progress == .none
+            let isFirst = callerCanLoad && progress == .none
             // Keep the load running even after all of its readers have returned with the stale value.
-            miss.isKept = true
+            miss.continuesWithoutWaiters = true
             switch ExpiredRead(progress, softTimeout: isFirst ? nil : options.softTimeout) {
-            case .answer:
+            case .serveStale:
                 if progress == .none { loads.refresh(miss) }
                 counters.add(.expiredHits)
                 waiter(fallback)
@@ -200,12 +204,12 @@ extension UntypedCache {
         }
         // Look up the stale value only when it is needed, so that a value that was removed in the meantime is not served.
         let staleResult: @Sendable () -> LoadResult? = {
-            let fallback = self.recall(key, known: known)
+            let fallback = self.cachedFallback(key, known: known)
             if case .value(let value) = fallback, !value.isStored { self.counters.add(.expiredHits) }
             return fallback
         }
         let id = loads.join(miss) { waiter($0.hasFailed ? staleResult() ?? $0 : $0) }
-        if let softTimeout { loads.limit(id, to: softTimeout, else: staleResult) }
+        if let softTimeout { loads.setSoftTimeout(id, to: softTimeout, else: staleResult) }
         return id
     }
 
@@ -215,9 +219,9 @@ extension UntypedCache {
     ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
     package func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
         let latestStamp = max(known, guardStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
-        return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: latestStamp), guardStamp: latestStamp) {
-            let lease = Lease(stamp: $0, placement: loadKey.placement, replaced: replaced)
-            return await LoadContext(depth: depth + 1).run { await self.holder.findOrLoad(key, lease: lease) }
+        return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: latestStamp), latestKnownStamp: latestStamp) {
+            let lease = LoadToken(stamp: $0, placement: loadKey.placement, replaced: replaced)
+            return await LoadContext(depth: depth + 1).run { await self.keyHolder.findOrLoad(key, lease: lease) }
         }
     }
 
@@ -226,7 +230,7 @@ extension UntypedCache {
     }
 
     /// Returns whether a load can reach the data source, through the cache's loader or through a waiting caller.
-    func canLoad(_ lease: Stamp) -> Bool { loader != nil || loads.canLend(lease) }
+    func canLoad(_ lease: Stamp) -> Bool { loader != nil || loads.canGrantLease(lease) }
 
     /// Loads a key from the data source. Callers that can load it themselves are tried first, and then the cache's loader.
     /// - Parameters:
@@ -234,34 +238,38 @@ extension UntypedCache {
     ///   - old: Looks up the value that is being replaced. It is called only if that value is needed.
     ///   - fill: Stores the loaded value or absence. It returns `false` if the result was not stored and only goes to the waiters.
     /// - Returns: `nil` if the cache has no loader and no caller has loaded the key.
-    package func askSource(
-        _ key: HashedKey, lease: Stamp, storedAs stamp: Stamp? = nil, replacing old: () -> Found? = { nil }, fill: (Content) async -> Bool
+    package func loadFromSource(
+        _ key: HashedKey, lease: Stamp, storedAs stamp: Stamp? = nil, replacing old: () -> FoundValue? = { nil },
+        fill: (Content) async -> Bool
     ) async -> LoadResult? {
         let startedAt = ClusterClock.monotonicNanoseconds
-        if loader == nil || loads.canLend(lease), let end = await loads.lend(lease, replacing: old(), hasLoader: loader != nil) {
+        if loader == nil || loads.canGrantLease(lease), let end = await loads.grantLease(lease, replacing: old(), hasLoader: loader != nil)
+        {
             switch end {
-            case .loaded(let loaded): return await take(key, stamp ?? lease, recalls: true, since: startedAt, fill: fill) { loaded }
-            case .failed(let error): return await take(key, stamp ?? lease, recalls: true, since: startedAt, fill: fill) { throw error }
-            case .tooLong:
+            case .loaded(let loaded):
+                return await storeLoadResult(key, stamp ?? lease, mayServeStale: true, since: startedAt, fill: fill) { loaded }
+            case .failed(let error):
+                return await storeLoadResult(key, stamp ?? lease, mayServeStale: true, since: startedAt, fill: fill) { throw error }
+            case .tooLarge:
                 await replace(key, by: .tombstone(), fill)
-                return .tooLong
-            case .gone: break
+                return .tooLarge
+            case .abandoned: break
             }
         }
         // The load timed out, lost all its waiters, or the peer is stopping. Do not load, and do not report the key as absent.
         if Task.isCancelled { return .failed(CancellationError()) }
         guard let loader else { return nil }
-        return await take(key, stamp ?? lease, recalls: recalls, since: startedAt, fill: fill) {
-            try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.comparesOld ? old() : nil) }
+        return await storeLoadResult(key, stamp ?? lease, mayServeStale: mayServeStale, since: startedAt, fill: fill) {
+            try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.receivesOldValue ? old() : nil) }
         }
     }
 
     /// Runs a load, and stores its result if it is eligible.
     /// - Parameters:
-    ///   - recalls: Whether an absence may be cached.
+    ///   - mayServeStale: Whether an absence may be cached.
     ///   - load: Produces the result, or returns `nil` if too many loaders are running.
-    package func take(
-        _ key: HashedKey, _ stamp: Stamp, recalls: Bool, since startedAt: Int64, fill: (Content) async -> Bool,
+    package func storeLoadResult(
+        _ key: HashedKey, _ stamp: Stamp, mayServeStale: Bool, since startedAt: Int64, fill: (Content) async -> Bool,
         _ load: () async throws -> ErasedLoader.Result?
     ) async -> LoadResult {
         counters.add(.loads)
@@ -269,14 +277,14 @@ extension UntypedCache {
         do {
             guard let result = try await load() else { return .refused }
             guard let (bytes, object) = result.value else {
-                if recalls, result.isStored, let absence = absence(of: key, ttl: result.ttl) { _ = await fill(absence) }
+                if mayServeStale, result.isStored, let absence = absence(of: key, ttl: result.ttl) { _ = await fill(absence) }
                 return .absent
             }
             let ttl = ttl(result.ttl, key.hash), remaining = cluster.millisecondsLeft(of: ttl, since: stamp)
             var loaded = LoadedValue(
                 bytes: bytes, object: object, stamp: stamp, ttlMilliseconds: remaining, isStored: false, tags: result.tags)
             if bytes.readableBytes > cluster.valueBytesMax {
-                warnOfSize(bytes.readableBytes)
+                warnOfOversizedValue(bytes.readableBytes)
                 if result.isStored { await replace(key, by: removal(by: bytes), fill) }
             } else if result.tags == .tooMany {
                 warnOfTooManyTags()
@@ -284,7 +292,7 @@ extension UntypedCache {
             } else if result.isStored {
                 loaded.isStored = await fill(.value(bytes, ttl: ttl, isFill: true, tags: result.tags))
             }
-            if recalls, result.isStored, isOutdated(loaded, key) { throw OutdatedSource() }
+            if mayServeStale, result.isStored, isOutdated(loaded, key) { throw OutdatedSource() }
             return .value(loaded)
         } catch {
             counters.add(.loadErrors)

@@ -1,8 +1,8 @@
 /// Replicates an owner's writes.
 extension KeyOwner {
-    package func otherHolders(_ hash: UInt64) -> [PeerID] {
+    package func otherReplicas(_ hash: UInt64) -> [PeerID] {
         let routing = cluster.routing
-        return cache.options.copies == 1 ? [] : routing.holders(hash, copies: cache.options.copies).filter { $0 != routing.me }
+        return cache.options.copies == 1 ? [] : routing.replicas(hash, copies: cache.options.copies).filter { $0 != routing.me }
     }
 
     /// Sends a write to the replicas without waiting for acknowledgements.
@@ -14,30 +14,30 @@ extension KeyOwner {
         }
     }
 
-    /// Like ``send(_:of:stamp:to:)``, but also reports to ``CopyTracker`` when the write has been sent.
-    func sendCopies(_ content: Content, of key: HashedKey, _ stored: Stored, _ bufferIndex: Int) {
+    /// Like ``send(_:of:stamp:to:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
+    func sendTracked(_ content: Content, of key: HashedKey, _ stored: Stored, _ bufferIndex: Int) {
         if content.large != nil {
             // The tracker's check could overtake the chunks of a large value, so the replicas must acknowledge the write explicitly.
             let isStarted = cluster.tasks.start {
                 let timeout = cluster.requestTimeout, others = stored.others
-                _ = await confirm(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
+                _ = await replicateAndWait(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
                 cache.writes.copies.ended(bufferIndex)
             }
             if isStarted != nil { return }
         }
-        cache.writes.copies.sends(bufferIndex, key.hash, to: stored.others)
+        cache.writes.copies.willSend(bufferIndex, key.hash, to: stored.others)
         send(content, of: key, stamp: stored.stamp, to: stored.others)
         cache.writes.copies.ended(bufferIndex)
     }
 
     /// Sends a write to the replicas, and waits until `count` of them have it or a newer entry. Returns `false` if too few do in time.
-    func confirm(
+    func replicateAndWait(
         _ content: Content, of key: HashedKey, stamp: Stamp, by count: Int, of replicas: [PeerID], within timeout: Duration
     ) async -> Bool {
         cluster.counters.add(.copiesSent, UInt64(replicas.count))
-        if replicas.count == 1 { return await confirms(content, of: key, stamp: stamp, replicas[0], within: timeout) }
+        if replicas.count == 1 { return await replicate(content, of: key, stamp: stamp, replicas[0], within: timeout) }
         return await withTaskGroup(of: Bool.self) { group in
-            for replica in replicas { group.addTask { await confirms(content, of: key, stamp: stamp, replica, within: timeout) } }
+            for replica in replicas { group.addTask { await replicate(content, of: key, stamp: stamp, replica, within: timeout) } }
             var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
             for await isConfirmed in group {
                 confirmations.record(isConfirmed: isConfirmed)
@@ -49,16 +49,16 @@ extension KeyOwner {
         }
     }
 
-    private func confirms(_ content: Content, of key: HashedKey, stamp: Stamp, _ replica: PeerID, within timeout: Duration) async -> Bool {
+    private func replicate(_ content: Content, of key: HashedKey, stamp: Stamp, _ replica: PeerID, within timeout: Duration) async -> Bool {
         let response = await cluster.call(
-            replica, cache.message(.replicate(stamp), key: key.bytes, content: content), patience: Patience(timeout))
+            replica, cache.message(.replicate(stamp), key: key.bytes, content: content), timeout: RequestTimeout(timeout))
         switch response {
         // A small write was sent in order, so the tracker's next check can verify it. That does not work for a chunked write.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
             cache.writes.copies.sent(key.hash, to: replica)
         default:
             let result =
-                response.status.map { WriteConfirmations.Response($0, needsEntry: !content.isRemoval && !isOver(content, stamp)) }
+                response.status.map { WriteConfirmations.Response($0, needsEntry: !content.isRemoval && !hasExpired(content, stamp)) }
                 ?? .missed
             if result == .missed { cache.replicator.missed(key.hash, by: replica) }
             return result == .confirmed
@@ -68,9 +68,9 @@ extension KeyOwner {
 
     /// Returns whether the value has expired, so that replicas need not keep it. Stores expire values up to one tick (64 ms) early, and
     /// another tick is added to allow for clock skew between peers.
-    private func isOver(_ content: Content, _ stamp: Stamp) -> Bool {
+    private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
-        return Lifetime.expiry(of: stamp, ttl: ttl, afterlife: cache.afterlife, now: cluster.clock.tick().later(by: 1)) == nil
+        return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick().later(by: 1)) == nil
     }
 
     // MARK: At the replica
@@ -79,7 +79,7 @@ extension KeyOwner {
     func applyAsReplica(_ request: CacheRequest, _ stamp: Stamp) {
         guard cluster.clock.accepts(stamp) else {
             cluster.counters.add(.clockSkew)
-            return request.reply.refuse(.clockSkew)
+            return request.reply.reject(.clockSkew)
         }
         let content = request.message.content, result = cache.apply(content, to: request.view, stamp: stamp)
         if case .value(_, _, .fill, _) = content {} else { for observer in cache.observers { observer.replicated(request.hash) } }

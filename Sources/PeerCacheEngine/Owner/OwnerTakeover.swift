@@ -4,29 +4,29 @@
 extension KeyOwner {
     /// The limit on concurrent forwarded reads bounds the memory of their responses, and leaves room in the request table for the transfer.
     static let maxForwardedReads = 256
-    private static let forwardedReadTimeout = Patience(.milliseconds(250))
+    private static let forwardedReadTimeout = RequestTimeout(.milliseconds(250))
 
     /// Reads a key from the member that its slot is being fetched from. This may be called on an event loop.
     ///
     /// - Parameter completion: Receives `nil` if the read must be retried, in which case the slot is fetched next. A miss is also retried,
     ///   because a load needs the slot.
-    func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (Found?) -> Void) {
+    func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (FoundValue?) -> Void) {
         let replicator = cache.replicator
-        @Sendable func complete(_ found: Found?) {
+        @Sendable func complete(_ found: FoundValue?) {
             replicator.forwardedReads.subtract(1, ordering: .relaxed)
-            if found == nil { replicator.demand(key.slot) } else { cluster.counters.add(.warmHits) }
+            if found == nil { replicator.prioritize(key.slot) } else { cluster.counters.add(.warmHits) }
             completion(found)
         }
         let hasRoom = replicator.forwardedReads.add(1, ordering: .relaxed).newValue <= Self.maxForwardedReads
         if !hasRoom || cluster.tasks.start({ complete(await fetchFromTakeoverSource(key)) }) == nil { complete(nil) }
     }
 
-    private func fetchFromTakeoverSource(_ key: HashedKey) async -> Found? {
+    private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
         guard let source = cache.replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
         // Every key of an overdue batch would otherwise wait for an unresponsive source.
-        guard let lastReceivedAt = cluster.directory.connection(to: source)?.heardNanoseconds,
+        guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds,
             ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds,
-            case .held(var found) = await cache.fetch(key, from: source, patience: Self.forwardedReadTimeout, onlyIfSmall: true)
+            case .held(var found) = await cache.fetch(key, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
         else { return nil }
         let isCurrent = key.bytes.withUnsafeBytes {
             cache.store.wouldKeep(cache.id(key.hash), $0.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)

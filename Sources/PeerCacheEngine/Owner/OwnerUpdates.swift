@@ -1,78 +1,82 @@
 /// The owner's side of `update` and of transactions: a caller reads a key, and writes it if the key has not changed in between.
 extension KeyOwner {
-    func serveLook(_ request: CacheRequest, isReadOnly: Bool, wantsTurn: Bool) {
-        let key = request.key, reply = request.reply, queues = !isReadOnly && (wantsTurn || !cache.updateQueue.isIdle)
-        let answer = read(request.hash, cluster.routing) { !queues && request.answerHeld(else: .overtaken) ? () : nil }
+    func serveReadForUpdate(_ request: CacheRequest, isReadOnly: Bool, wantsUpdateLock: Bool) {
+        let key = request.key, reply = request.reply, queues = !isReadOnly && (wantsUpdateLock || !cache.updateQueue.isIdle)
+        let answer = read(request.hash, cluster.routing) { !queues && request.respondWithStoredValue(else: .overtaken) ? () : nil }
         switch answer {
         case .takingOver:
-            cache.replicator.demand(key.slot)
+            cache.replicator.prioritize(key.slot)
             fallthrough
         case .refused: return reply.send(cluster.notOwner)
-        case .found, .absent, .later: cache.counters.add(.served)
+        case .found, .absent, .needsLoad: cache.counters.add(.served)
         }
         if case .found = answer { return }
         let end = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
         request.callers.start(reply) {
-            let lockToken = queues ? await cache.updateQueue.take(key.bytes, isWanted: wantsTurn) : 0
-            guard var versioned = await look(at: key, turn: lockToken) else { return reply.send(cluster.notOwner) }
+            let lockToken = queues ? await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
+            guard var versioned = await readForUpdate(at: key, updateLock: lockToken) else { return reply.send(cluster.notOwner) }
             // Release the update lock if the caller timed out while waiting for it.
-            if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.end(key.bytes, versioned.turn) }
+            if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.release(key.bytes, versioned.updateLock) }
             versioned.found = versioned.found?.withTags(if: reply.acceptsTags)
-            reply.send(.look(versioned))
+            reply.send(.versionedValue(versioned))
         }
     }
 
-    func serveChange(_ request: CacheRequest, after versioned: Look, keeping preserved: Change.Kept) {
+    func serveCompareAndSet(_ request: CacheRequest, after versioned: VersionedValue, keeping preserved: UpdateAction.PreservedAttributes) {
         let key = request.key, reply = request.reply, callers = request.callers
-        guard let content = complete(Content(request.message.content), keeping: preserved, of: request.view, seen: versioned.guardStamp)
+        guard
+            let content = inheritAttributes(
+                Content(request.message.content), keeping: preserved, of: request.view, seen: versioned.latestKnownStamp)
         else {
-            cache.updateQueue.end(key.bytes, versioned.turn)
-            return reply.refuse(.overtaken)
+            cache.updateQueue.release(key.bytes, versioned.updateLock)
+            return reply.reject(.overtaken)
         }
-        let write = Write(content: content, limit: request.message.writeLimit, look: versioned)
-        guard isWaitingForRenewal(key, lockedBy: versioned.turn) else { return serve(write, to: key, reply, callers) }
+        let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
+        guard isWaitingForRenewal(key, lockedBy: versioned.updateLock) else { return serve(write, to: key, reply, callers) }
         callers.start(reply) {
-            await waitForRenewal(key, lockedBy: versioned.turn)
+            await waitForRenewal(key, lockedBy: versioned.updateLock)
             serve(write, to: key, reply, callers)
         }
     }
 
     /// Reads a key at the start of an update, without loading it. Returns `nil` if this peer does not serve the key's slot.
-    /// - Parameter turn: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
-    package func look(at key: HashedKey, turn: UInt64 = 0) async -> Look? {
+    /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
+    package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0) async -> VersionedValue? {
         // Read the stamp before the value. If it is unchanged when the update is written, no other write came in between.
         let latestStamp = cache.guardStamp(key)
         if cache.replicator.admitRequest(for: key.hash, cluster.routing) {
-            if let found = cache.held(key) {
+            if let found = cache.storedValue(key) {
                 recordRead(key.hash)
-                return Look(found: found, guardStamp: found.stamp, turn: turn)
+                return VersionedValue(found: found, latestKnownStamp: found.stamp, updateLock: updateLock)
             }
-            var versioned = await readThroughForUpdate(key, above: latestStamp) ?? Look(found: nil, guardStamp: latestStamp)
-            versioned.turn = turn
+            var versioned = await readThroughForUpdate(key, above: latestStamp) ?? VersionedValue(found: nil, latestKnownStamp: latestStamp)
+            versioned.updateLock = updateLock
             // A false miss would reset the value, so the slot must not have been released meanwhile.
             if cache.replicator.isServing(key.hash) { return versioned }
         }
-        cache.updateQueue.end(key.bytes, turn)
+        cache.updateQueue.release(key.bytes, updateLock)
         return nil
     }
 
     /// Copies the attributes in `preserved` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
-    package func complete(_ content: Content, keeping preserved: Change.Kept, of key: KeyView, seen: Stamp) -> Content? {
+    package func inheritAttributes(_ content: Content, keeping preserved: UpdateAction.PreservedAttributes, of key: KeyView, seen: Stamp)
+        -> Content?
+    {
         guard !preserved.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
-        guard let info = cache.heldInfo(key), info.stamp == seen else { return nil }
-        if preserved.contains(.end) { ttl = cache.millisecondsLeft(info).map(Duration.init(milliseconds:)) }
+        guard let info = cache.storedInfo(key), info.stamp == seen else { return nil }
+        if preserved.contains(.expiry) { ttl = cache.millisecondsLeft(info).map(Duration.init(milliseconds:)) }
         if preserved.contains(.tags), info.tagCount > 0 { tags = cache.store.tags(cache.id(key.hash), key.bytes.bytes) }
         return .value(bytes, ttl: ttl, isFill: isFill, tags: tags)
     }
 
     /// Reads the backing store for an update, which never loads. A write in between is noticed because it changes the key's stamp.
-    private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> Look? {
+    private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> VersionedValue? {
         guard cache.backingStore != nil else { return nil }
-        let lease = Lease(stamp: cluster.mint(above: latestStamp), placement: cluster.routing.digest)
+        let lease = LoadToken(stamp: cluster.mint(above: latestStamp), placement: cluster.routing.digest)
         guard case .found(let loaded) = await readThrough(key, lease) else { return nil }
-        return Look(
-            found: Found(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),
-            guardStamp: lease.stamp)
+        return VersionedValue(
+            found: FoundValue(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),
+            latestKnownStamp: lease.stamp)
     }
 
     /// Whether a locked key cannot be written now, only because a renewal of this peer's lease is late.

@@ -4,19 +4,20 @@ extension KeyOwner {
 
     func serveWrite(_ request: CacheRequest, begun: Stamp, fence: Stamp, keepsNear: Bool) {
         cache.writes.fence.raise(to: fence, cluster.clock)
-        let write = Write(content: Content(request.message.content), limit: request.message.writeLimit, begun: begun)
+        let write = Write(content: Content(request.message.content), deadlineMilliseconds: request.message.writeLimit, begun: begun)
         serve(write, to: request.key, keepsNear: keepsNear, request.reply, request.callers)
     }
 
     func serveRemoval(_ request: CacheRequest, olderThan stamp: Stamp) {
-        guard cluster.clock.accepts(stamp) else { return request.reply.refuse(.clockSkew) }
+        guard cluster.clock.accepts(stamp) else { return request.reply.reject(.clockSkew) }
         serve(
-            Write(content: .tombstone(), limit: request.message.writeLimit, written: stamp), to: request.key, request.reply, request.callers
+            Write(content: .tombstone(), deadlineMilliseconds: request.message.writeLimit, olderThan: stamp), to: request.key,
+            request.reply, request.callers
         )
     }
 
     func serve(_ write: Write, to key: HashedKey, keepsNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
-        let isRemovalOfOlder = write.written != nil
+        let isRemovalOfOlder = write.olderThan != nil
         let answer = { @Sendable [cache] (stored: Stored) -> Void in
             switch stored.status {
             case .notOwner: reply.send(cache.cluster.notOwner)
@@ -24,7 +25,7 @@ extension KeyOwner {
             case .ok:
                 reply.send(.written(stored.stamp, nearNumber: keepsNear ? cache.share(key, stored.stamp, with: reply.connection.peer) : 0))
             case .superseded: reply.send(.superseded(stored.stamp))
-            case let status: reply.refuse(status)
+            case let status: reply.reject(status)
             }
         }
         if cache.options.ackedBy > 1, !isRemovalOfOlder {
@@ -33,7 +34,7 @@ extension KeyOwner {
         }
         let stored = writeNow(write, to: key)
         guard let store = cache.backingStore else { return answer(stored) }
-        store.whenWritten(HeldKey(key, of: cache)) { answer(stored) }
+        store.whenWritten(OwnedKey(key, of: cache)) { answer(stored) }
     }
 
     // MARK: Writes
@@ -43,18 +44,23 @@ extension KeyOwner {
         package var content: Content
         /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. The write is not stamped after it, because
         /// a peer that resumes after a pause finds old requests that would overwrite writes acknowledged by its successor.
-        package var limit: UInt64?
+        package var deadlineMilliseconds: UInt64?
         /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
         var begun = Stamp.zero
         /// For an update, the state of the key from which the new value was computed.
-        package var look: Look?
+        package var versionedValue: VersionedValue?
         /// For a journal replay, the stamp of the journaled write. Only an entry that is older than this is removed.
-        package var written: Stamp?
+        package var olderThan: Stamp?
         /// Whether the write came from another region. That region notifies the remaining regions itself.
         package var isFromRegion = false
 
-        package init(content: Content, limit: UInt64? = nil, begun: Stamp = .zero, look: Look? = nil, written: Stamp? = nil) {
-            (self.content, self.limit, self.begun, self.look, self.written) = (content, limit, begun, look, written)
+        package init(
+            content: Content, deadlineMilliseconds: UInt64? = nil, begun: Stamp = .zero, versionedValue: VersionedValue? = nil,
+            olderThan: Stamp? = nil
+        ) {
+            (self.content, self.deadlineMilliseconds, self.begun, self.versionedValue, self.olderThan) = (
+                content, deadlineMilliseconds, begun, versionedValue, olderThan
+            )
         }
     }
 
@@ -67,10 +73,10 @@ extension KeyOwner {
         /// The status to send to the caller.
         package var status: ResponseStatus {
             switch step {
-            case .copy: .ok
+            case .replicate: .ok
             case .superseded: .superseded
             case .tooLate: .tooLate
-            case .overtaken: .overtaken
+            case .conflict: .overtaken
             case .refuse: .notOwner
             }
         }
@@ -84,21 +90,24 @@ extension KeyOwner {
         // A tracked write delays the replication progress of all others, so it is not tracked while it waits for a key lock or the tier.
         var bufferIndex: Int?
         defer { if let bufferIndex { cache.writes.copies.ended(bufferIndex) } }
-        let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn, until: deadline?.nanoseconds ?? .max) {
+        let stored = await cache.updateQueue.write(
+            key.bytes, updateLock: write.versionedValue?.updateLock, until: deadline?.nanoseconds ?? .max
+        ) {
             if cache.options.ackedBy < cache.options.copies { bufferIndex = cache.writes.copies.began() }
             return store(write, to: key)
         }
-        guard case .copy(let count, let isRequired) = stored.step else { return stored }
+        guard case .replicate(let count, let isRequired) = stored.step else { return stored }
         if count == 0 {
             send(write.content, of: key, stamp: stored.stamp, to: stored.others)
         } else {
             let timeout = isRequired ? deadline?.remaining ?? cluster.requestTimeout : .milliseconds(250)
-            let isConfirmed = await confirm(write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
-            guard isConfirmed || !isRequired else { throw unconfirmed }
+            let isConfirmed = await replicateAndWait(
+                write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
+            guard isConfirmed || !isRequired else { throw unacknowledgedError }
             // Keep tracking the write, because this peer and the replicas that acknowledged it may be partitioned without knowing it yet.
             if !isConfirmed || count < stored.others.count {
-                if let bufferIndex { cache.writes.copies.sends(bufferIndex, key.hash, to: stored.others) }
-                if write.limit == nil { cache.writes.journal.note(key, of: cache, stored.stamp, at: cluster.me) }
+                if let bufferIndex { cache.writes.copies.willSend(bufferIndex, key.hash, to: stored.others) }
+                if write.deadlineMilliseconds == nil { cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me) }
             }
             guard
                 OwnerWrite.mayAcknowledge(
@@ -109,18 +118,18 @@ extension KeyOwner {
         }
         if let bufferIndex = bufferIndex.take() { cache.writes.copies.ended(bufferIndex) }
         if let store = cache.backingStore {
-            await withCheckedContinuation { continuation in store.whenWritten(HeldKey(key, of: cache)) { continuation.resume() } }
+            await withCheckedContinuation { continuation in store.whenWritten(OwnedKey(key, of: cache)) { continuation.resume() } }
         }
         return stored
     }
 
-    /// Performs a write without waiting for the replicas, so it can run on an event loop. ``CopyTracker`` verifies that it arrives.
+    /// Performs a write without waiting for the replicas, so it can run on an event loop. ``ReplicationTracker`` verifies that it arrives.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         if cache.options.copies == 1 { return store(write, to: key) }
         // Tracking must begin before the stamp is minted.
         let bufferIndex = cache.writes.copies.began(), stored = store(write, to: key)
-        if case .copy = stored.step, !stored.others.isEmpty {
-            sendCopies(write.content, of: key, stored, bufferIndex)
+        if case .replicate = stored.step, !stored.others.isEmpty {
+            sendTracked(write.content, of: key, stored, bufferIndex)
         } else {
             cache.writes.copies.ended(bufferIndex)
         }
@@ -129,14 +138,14 @@ extension KeyOwner {
 
     /// Stamps a write and applies it to the local store. The result tells the caller how to proceed.
     package func store(_ write: Write, to key: HashedKey) -> Stored {
-        defer { if let versioned = write.look { cache.updateQueue.end(key.bytes, versioned.turn) } }
+        defer { if let versioned = write.versionedValue { cache.updateQueue.release(key.bytes, versioned.updateLock) } }
         // A locked key needs no compare-and-set, which would fail whenever an eviction raises the watermark.
-        let lockToken = write.look?.turn, isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
-        let seen = isLocked ? nil : write.look?.guardStamp
+        let lockToken = write.versionedValue?.updateLock, isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
+        let seen = isLocked ? nil : write.versionedValue?.latestKnownStamp
         var isBlocked = false
         var decision =
-            write.written.map { OwnerWrite(removingOlderThan: $0) }
-            ?? OwnerWrite(ackedBy: cache.options.ackedBy, isCallerHere: write.limit == nil, seen: seen)
+            write.olderThan.map { OwnerWrite(removingOlderThan: $0) }
+            ?? OwnerWrite(ackedBy: cache.options.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: seen)
         guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else { return Stored(step: .refuse) }
         let observers = cache.observers.filter { $0.observes(write, in: cache) }
         let (result, stamp) = key.withView { view in
@@ -146,36 +155,36 @@ extension KeyOwner {
                     // The write's own lock is checked again, because it may have expired meanwhile.
                     let queue = cache.updateQueue
                     let isLockedOut =
-                        isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, turn: lockToken)
+                        isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, updateLock: lockToken)
                     isBlocked = isLockedOut || cache.writes.fence.rejects(begun: write.begun)
                     if isBlocked { return nil }
                     let stamp = decision.stamp(
-                        above: $0, mint: { cluster.mint(above: $0, until: write.limit) },
+                        above: $0, mint: { cluster.mint(above: $0, until: write.deadlineMilliseconds) },
                         isServing: { cache.replicator.acceptsWrites(key.hash) })
-                    if let stamp { for observer in observers { observer.began(HeldKey(key, of: cache), hash: key.hash, stamp) } }
+                    if let stamp { for observer in observers { observer.began(OwnedKey(key, of: cache), hash: key.hash, stamp) } }
                     return stamp
                 }
             }
         }
         if isBlocked { return Stored(step: .refuse) }
-        if stamp > .zero { for observer in observers { observer.stored(HeldKey(key, of: cache)) } }
-        let others = otherHolders(key.hash)
+        if stamp > .zero { for observer in observers { observer.stored(OwnedKey(key, of: cache)) } }
+        let others = otherReplicas(key.hash)
         let step = decision.next(after: result, others: others.count)
-        if case .copy = step { outdateNearCopies(of: key, below: stamp) }
+        if case .replicate = step { invalidateNearEntries(of: key, below: stamp) }
         return Stored(step: step, stamp: stamp, others: others)
     }
 
-    func outdateNearCopies(of key: HashedKey, below stamp: Stamp) {
+    func invalidateNearEntries(of key: HashedKey, below stamp: Stamp) {
         guard cache.keepsNear else { return }
         cache.dropNear(key, below: stamp)
         cache.coherence.changed(key.hash, stamp)
     }
 
-    package var unconfirmed: EngineError {
+    package var unacknowledgedError: EngineError {
         EngineError(.indeterminate, "Fewer than \(cache.options.ackedBy) replicas acknowledged the write in time.")
     }
 }
 
-extension HeldKey {
+extension OwnedKey {
     package init(_ key: HashedKey, of cache: UntypedCache) { self.init(cache: cache.index, bytes: key.bytes) }
 }

@@ -57,7 +57,7 @@ package final class PlacementGate: Sendable {
             if queues.isEmpty { return }
             let now = ClusterClock.monotonicNanoseconds
             if now - closedAt >= timeouts.total {
-                for queue in queues { for (key, token) in queue.locks { queue.end(key, token) } }
+                for queue in queues { for (key, token) in queue.locks { queue.release(key, token) } }
                 return
             }
             if now >= nextCheck {
@@ -78,7 +78,7 @@ package final class PlacementGate: Sendable {
             var progress = previous[token] ?? (tokenLocks.count, now)
             if progress.keyCount != tokenLocks.count { progress = (tokenLocks.count, now) }
             current[token] = progress
-            if now - progress.changedAt >= timeout { for lock in tokenLocks { lock.queue.end(lock.key, token) } }
+            if now - progress.changedAt >= timeout { for lock in tokenLocks { lock.queue.release(lock.key, token) } }
         }
         return current
     }

@@ -6,9 +6,9 @@ package enum LoadResult: Sendable {
     /// The waiter has been granted the lease, and must load the key with its own loader.
     case lease(LoadLease)
     /// Another caller loaded a value that is too large to share, so the waiter must load the key again.
-    case tooLong
+    case tooLarge
     /// This peer cannot tell whether another peer has the key, and there is no loader to fall back on. The caller should retry.
-    case unsettled
+    case notServing
     /// `limits.loadsMax` loaders are running, or this load has too many waiters. The caller should retry after a load finishes.
     case refused
     case failed(any Error)
@@ -16,8 +16,8 @@ package enum LoadResult: Sendable {
     /// Whether the load produced no usable result, in which case a stale value may be served instead.
     package var hasFailed: Bool {
         switch self {
-        case .value, .absent, .lease, .tooLong: false
-        case .unsettled, .refused, .failed: true
+        case .value, .absent, .lease, .tooLarge: false
+        case .notServing, .refused, .failed: true
         }
     }
 }
@@ -36,12 +36,12 @@ package struct LoadedValue: Sendable {
 }
 
 extension LoadedValue {
-    package init(_ found: Found) {
+    package init(_ found: FoundValue) {
         self.init(bytes: found.bytes, stamp: found.stamp, ttlMilliseconds: found.ttlMilliseconds, isStored: true, tags: found.tags)
     }
 }
 
-extension Found {
+extension FoundValue {
     init(_ loaded: LoadedValue) {
         self.init(
             bytes: loaded.bytes, object: loaded.object, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .loaded,
@@ -59,9 +59,9 @@ package final class SingleFlight: Sendable {
         /// The lease to use if a new load starts.
         package let lease: Stamp
         /// A load that began at or before this stamp may return an outdated value, so it is not shared.
-        package let guardStamp: Stamp
+        package let latestKnownStamp: Stamp
         /// Whether the load continues after all of its waiters have left.
-        var isKept = false
+        var continuesWithoutWaiters = false
         /// Whether the waiter can load the key itself.
         var canLoad = false
         /// Finds or loads the value, and stores it. For a primary-backup cache, this calls `KeyOwner.findOrLoad`.
@@ -75,17 +75,17 @@ package final class SingleFlight: Sendable {
         /// The ID of the task that enforces the waiter's soft timeout.
         var timer: UInt64?
         var retryIfStale: (@Sendable (LoadedValue) -> Miss?)?
-        var isKept = false, canLoad = false
+        var continuesWithoutWaiters = false, canLoad = false
     }
     /// A load that is suspended until the caller that holds its lease reports a result.
-    private struct Lent {
-        let old: Found?
-        let load: CheckedContinuation<LoadLease.End?, Never>
+    private struct GrantedLease {
+        let old: FoundValue?
+        let load: CheckedContinuation<LoadLease.Outcome?, Never>
     }
     private struct State {
         var coalescer: LoadCoalescer
         var waiting: [WaiterID: Waiting] = [:]
-        var lent: [Stamp: Lent] = [:]
+        var lent: [Stamp: GrantedLease] = [:]
         var tasks: [Stamp: UInt64] = [:]
         /// The last waiter ID. It starts from the clock so that IDs are not reused, because a lease can outlive its cache's registration.
         var last = WaiterID(ClusterClock.monotonicNanoseconds)
@@ -131,11 +131,13 @@ package final class SingleFlight: Sendable {
             if state.isStopped { return nil }
             let id = state.enter(waiter)
             if let retry = miss.retryIfStale {
-                state.waiting[id] = Waiting(waiter: waiter, retryIfStale: retry, isKept: miss.isKept, canLoad: miss.canLoad)
+                state.waiting[id] = Waiting(
+                    waiter: waiter, retryIfStale: retry, continuesWithoutWaiters: miss.continuesWithoutWaiters, canLoad: miss.canLoad)
             }
             state.coalescer.handle(
                 .miss(
-                    miss.key, waiter: id, lease: miss.lease, guard: miss.guardStamp, isKept: miss.isKept, canLoad: miss.canLoad),
+                    miss.key, waiter: id, lease: miss.lease, latestKnownStamp: miss.latestKnownStamp,
+                    continuesWithoutWaiters: miss.continuesWithoutWaiters, canLoad: miss.canLoad),
                 now: now, into: &effects)
             return id
         }
@@ -152,12 +154,12 @@ package final class SingleFlight: Sendable {
     /// Reloads a stored key in the background, without a waiter.
     package func refresh(_ miss: Miss) {
         if state.withLock({ $0.isStopped }) { return }
-        handle(.refresh(miss.key, lease: miss.lease, guard: miss.guardStamp), load: miss.load)
+        handle(.refresh(miss.key, lease: miss.lease, latestKnownStamp: miss.latestKnownStamp), load: miss.load)
     }
 
-    func progress(of key: LoadKey, guard latestStamp: Stamp) -> LoadCoalescer.Progress {
+    func progress(of key: LoadKey, latestKnownStamp latestStamp: Stamp) -> LoadCoalescer.Progress {
         let now = clock.nowForLoads()
-        return state.withLock { $0.coalescer.progress(of: key, guard: latestStamp, now: now) }
+        return state.withLock { $0.coalescer.progress(of: key, latestKnownStamp: latestStamp, now: now) }
     }
 
     /// An asynchronous version of ``join(_:waiter:)``.
@@ -201,9 +203,9 @@ package final class SingleFlight: Sendable {
         perform(effects)
     }
 
-    /// Sets a soft timeout, after which the waiter receives a fallback result. The load continues if `isKept` is set.
+    /// Sets a soft timeout, after which the waiter receives a fallback result. The load continues if `continuesWithoutWaiters` is set.
     /// - Parameter fallback: Returns the fallback result, or `nil` if there no longer is one, in which case the waiter keeps waiting.
-    package func limit(_ id: WaiterID, to softTimeout: Duration, else fallback: @escaping @Sendable () -> LoadResult?) {
+    package func setSoftTimeout(_ id: WaiterID, to softTimeout: Duration, else fallback: @escaping @Sendable () -> LoadResult?) {
         let end = { @Sendable [self] in
             guard state.withLock({ $0.waiting[id] != nil }), let result = fallback() else { return }
             leave(id, with: result, isHolder: false)
@@ -220,35 +222,39 @@ package final class SingleFlight: Sendable {
     // MARK: Leases
 
     /// Returns whether one of the load's waiters can load the key itself.
-    func canLend(_ lease: Stamp) -> Bool { state.withLock { $0.coalescer.canLend(lease) } }
+    func canGrantLease(_ lease: Stamp) -> Bool { state.withLock { $0.coalescer.canLend(lease) } }
 
     /// Offers a load's lease, one at a time, to the waiters that can load the key.
     /// - Parameters:
     ///   - old: The value that the load will replace.
     ///   - hasLoader: Whether the cache's loader takes over if no waiter loads the key.
     /// - Returns: The outcome that a waiter reported, or `nil` if no waiter that can load the key remains.
-    func lend(_ lease: Stamp, replacing old: Found?, hasLoader: Bool) async -> LoadLease.End? {
+    func grantLease(_ lease: Stamp, replacing old: FoundValue?, hasLoader: Bool) async -> LoadLease.Outcome? {
         await withTaskCancellationHandler {
             await withCheckedContinuation { load in
                 let isStopped = state.withLock { state in
-                    state.lent[lease] = Lent(old: old, load: load)
+                    state.lent[lease] = GrantedLease(old: old, load: load)
                     return state.isStopped
                 }
-                if isStopped || Task.isCancelled { takeBack(lease) } else { handle(.wanted(lease: lease, hasLoader: hasLoader)) }
+                if isStopped || Task.isCancelled {
+                    revokeLease(lease)
+                } else {
+                    handle(.needsDataSource(lease: lease, hasLoader: hasLoader))
+                }
             }
         } onCancel: {
-            takeBack(lease)
+            revokeLease(lease)
         }
     }
 
-    private func takeBack(_ lease: Stamp) { state.withLock { $0.lent.removeValue(forKey: lease) }?.load.resume(returning: nil) }
+    private func revokeLease(_ lease: Stamp) { state.withLock { $0.lent.removeValue(forKey: lease) }?.load.resume(returning: nil) }
 
     /// Resumes a load with the outcome that the holder of its lease has reported.
     /// - Parameter waiter: Receives the final result of the load.
     /// - Returns: `false` if another holder reported first or the load has timed out. In that case, `waiter` is not called.
-    func deliver(_ end: LoadLease.End, by holder: WaiterID, waiter: Waiter?) -> Bool {
+    func deliver(_ end: LoadLease.Outcome, by holder: WaiterID, waiter: Waiter?) -> Bool {
         let now = clock.nowForLoads()
-        let load = state.withLock { state -> CheckedContinuation<LoadLease.End?, Never>? in
+        let load = state.withLock { state -> CheckedContinuation<LoadLease.Outcome?, Never>? in
             guard let lease = state.coalescer.lease(of: holder), let granted = state.lent.removeValue(forKey: lease) else { return nil }
             var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
             state.coalescer.handle(.delivered(by: holder, waiter: waiter.map { state.enter($0) }), now: now, into: &effects)
@@ -297,8 +303,8 @@ package final class SingleFlight: Sendable {
             case .resume: break  // This occurs only in response to `.finished`, which is handled below.
             case .lend(let waiter, let lease):
                 let old = state.withLock { $0.lent[lease]?.old }
-                answer([waiter], .lease(LoadLease(lender: .here, number: waiter, old: old)))
-            case .nobodyLoads(let lease): takeBack(lease)
+                answer([waiter], .lease(LoadLease(grantor: .local, number: waiter, old: old)))
+            case .noWaiterCanLoad(let lease): revokeLease(lease)
             case .timeOut(let waiters, let key, let lease):
                 cancel(lease)
                 let message =
@@ -307,7 +313,7 @@ package final class SingleFlight: Sendable {
                     + "Check that it does not read the same key through the cache, which would deadlock."
                 answer(waiters, .failed(EngineError(.loadTimedOut, message)))
             case .cancelLoader(let lease): cancel(lease)
-            case .refuse(let waiter): answer([waiter], .refused)
+            case .reject(let waiter): answer([waiter], .refused)
             }
         }
     }
@@ -327,13 +333,13 @@ package final class SingleFlight: Sendable {
 
     private func finished(_ lease: Stamp, _ result: LoadResult) {
         var effects: [LoadCoalescer.Effect] = []
-        // `refused` and `unsettled` do not count as failures, because they say nothing about the key's loader.
+        // `refused` and `notServing` do not count as failures, because they say nothing about the key's loader.
         let hasFailed = if case .failed = result { true } else { false }
         let isUnstored = if case .value(let loaded) = result { !loaded.isStored } else { false }
         state.withLock { state in
             state.tasks[lease] = nil
             state.coalescer.handle(
-                .finished(lease: lease, hasFailed: hasFailed, isVoid: isUnstored), now: clock.nowForLoads(), into: &effects)
+                .finished(lease: lease, hasFailed: hasFailed, isDiscarded: isUnstored), now: clock.nowForLoads(), into: &effects)
         }
         for case .resume(var waiters, _) in effects {
             if case .value(let loaded) = result, !loaded.tags.isEmpty { waiters.removeAll { moveToNewerLoad($0, ifStale: loaded) } }
@@ -350,7 +356,9 @@ package final class SingleFlight: Sendable {
             guard state.waiting[id] != nil else { return }
             state.waiting[id]?.retryIfStale = nil
             state.coalescer.handle(
-                .miss(miss.key, waiter: id, lease: miss.lease, guard: miss.guardStamp, isKept: waiting.isKept, canLoad: waiting.canLoad),
+                .miss(
+                    miss.key, waiter: id, lease: miss.lease, latestKnownStamp: miss.latestKnownStamp,
+                    continuesWithoutWaiters: waiting.continuesWithoutWaiters, canLoad: waiting.canLoad),
                 now: now, into: &effects)
         }
         perform(effects, load: miss.load)

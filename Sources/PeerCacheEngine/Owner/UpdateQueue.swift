@@ -31,7 +31,7 @@ package final class UpdateQueue: Sendable {
     private struct State {
         var requests: [UInt64: Requests] = [:]
         var queues: [[UInt8]: Queue] = [:]
-        var lastTurn: UInt64 = 0
+        var lastUpdateLock: UInt64 = 0
         var lockCount = 0
         var isStopped = false
     }
@@ -39,7 +39,7 @@ package final class UpdateQueue: Sendable {
     private let queueCount = Atomic(0)
     private let lockCount = Atomic(0)
     /// An unused update lock expires at the first tick after this time, because its caller may be gone.
-    private static let turnNanosecondsMax: Int64 = 100_000_000
+    private static let updateLockTimeout: Int64 = 100_000_000
 
     /// Whether no key has a lock of either kind.
     package var isIdle: Bool { queueCount.load(ordering: .relaxed) == 0 }
@@ -63,14 +63,14 @@ package final class UpdateQueue: Sendable {
     /// - Parameters:
     ///   - isWanted: Whether to acquire the lock even if the key is uncontended.
     ///   - deadline: The monotonic time at which to stop waiting.
-    /// - Returns: The lock's number, which the caller must pass to `end`, or 0 if no lock is needed or the deadline has passed.
-    package func take(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
+    /// - Returns: The lock's number, which the caller must pass to `release`, or 0 if no lock is needed or the deadline has passed.
+    package func acquireUpdateLock(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
         if isIdle, !isWanted { return 0 }
         return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
     /// Releases a lock and grants the key to the next waiter. A request that is still waiting is dequeued, and a released lock is ignored.
-    package func end(_ key: [UInt8], _ lockToken: UInt64) {
+    package func release(_ key: [UInt8], _ lockToken: UInt64) {
         guard lockToken != 0 else { return }
         var abandoned: Waiter?
         let next: Waiter? = update { state in
@@ -93,7 +93,7 @@ package final class UpdateQueue: Sendable {
 
     // MARK: Key locks
 
-    /// Waits for the key's lock, which ``end(_:_:)`` releases. Returns false if the lock's deadline passes first.
+    /// Waits for the key's lock, which ``release(_:_:)`` releases. Returns false if the lock's deadline passes first.
     package func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool {
         await enqueue(key, lock: lock, createsQueue: true, until: lock.deadline) != 0
     }
@@ -116,23 +116,23 @@ package final class UpdateQueue: Sendable {
     func isLocked(_ key: [UInt8], by lockToken: UInt64?) -> Bool { lockToken != nil && lock(of: key)?.token == lockToken }
 
     /// Returns whether the key is locked by a transaction whose token is not `turn`.
-    func blocksWrite(of key: [UInt8], turn: UInt64?) -> Bool { lock(of: key).map { $0.token != turn } ?? false }
+    func blocksWrite(of key: [UInt8], updateLock: UInt64?) -> Bool { lock(of: key).map { $0.token != updateLock } ?? false }
 
     /// Whether a transaction that may write the key has locked it.
     package func blocksRead(of key: [UInt8]) -> Bool { lock(of: key)?.isReadOnly == false }
 
     /// Queues a read behind the key's lock, so that it cannot see a transaction that is only partly written.
     package func waitToRead(_ key: [UInt8]) async {
-        if blocksRead(of: key) { end(key, await take(key, isWanted: false)) }
+        if blocksRead(of: key) { release(key, await acquireUpdateLock(key, isWanted: false)) }
     }
 
     /// Queues a write behind the key's lock, and calls `body` before the next transaction gets it.
     ///
-    /// If the deadline passes first, `body` runs while the key is still locked, so it must check ``blocksWrite(of:turn:)``.
-    package func write<Result>(_ key: [UInt8], turn: UInt64?, until deadline: Int64 = .max, _ body: () -> Result) async -> Result {
-        guard blocksWrite(of: key, turn: turn) else { return body() }
-        let own = await take(key, isWanted: false, until: deadline)
-        defer { end(key, own) }
+    /// If the deadline passes first, `body` runs while the key is still locked, so it must check ``blocksWrite(of:updateLock:)``.
+    package func write<Result>(_ key: [UInt8], updateLock: UInt64?, until deadline: Int64 = .max, _ body: () -> Result) async -> Result {
+        guard blocksWrite(of: key, updateLock: updateLock) else { return body() }
+        let own = await acquireUpdateLock(key, isWanted: false, until: deadline)
+        defer { release(key, own) }
         return body()
     }
 
@@ -152,8 +152,8 @@ package final class UpdateQueue: Sendable {
             return (state.queues.map { (key: $0.key, holder: $0.value.holder, since: $0.value.since) }, timedOut)
         }
         for waiter in timedOut { waiter.continuation.resume(returning: 0) }
-        for (key, holder, since) in holders where holder.lock?.hasExpired(at: now) ?? (now - since > Self.turnNanosecondsMax) {
-            end(key, holder.turn)
+        for (key, holder, since) in holders where holder.lock?.hasExpired(at: now) ?? (now - since > Self.updateLockTimeout) {
+            release(key, holder.turn)
         }
     }
 
@@ -174,8 +174,8 @@ package final class UpdateQueue: Sendable {
                 if let lock, state.requests[lock.token]?.isAborted == true { return 0 }
                 // A transaction repeats its request if the reply was lost.
                 if let lock, current?.turn == lock.token { return lock.token }
-                state.lastTurn += 1
-                let holder = Holder(turn: lock?.token ?? state.lastTurn, lock: lock)
+                state.lastUpdateLock += 1
+                let holder = Holder(turn: lock?.token ?? state.lastUpdateLock, lock: lock)
                 guard current == nil else {
                     state.queues[key]?.waiting.append(Waiter(holder: holder, deadline: deadline, continuation: continuation))
                     return nil
@@ -223,7 +223,7 @@ package struct KeyLock: Sendable {
     /// Returns a random token. Its top bit is set, so it cannot equal the number of an update lock.
     package static func makeToken() -> UInt64 { .random(in: 1 << 63...UInt64.max) }
 
-    package func hasExpired(at now: Int64) -> Bool { now - deadline > Self.graceNanoseconds || connection?.takesCalls == false }
+    package func hasExpired(at now: Int64) -> Bool { now - deadline > Self.graceNanoseconds || connection?.acceptsRequests == false }
 
     package init(token: UInt64, isReadOnly: Bool, deadline: Int64, connection: PeerConnection? = nil) {
         (self.token, self.isReadOnly, self.deadline, self.connection) = (token, isReadOnly, deadline, connection)

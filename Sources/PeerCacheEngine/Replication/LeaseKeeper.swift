@@ -44,7 +44,7 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is in a minority and the other peer is unresponsive. A write is not sent then, so that it fails without effect.
     func isCutOff(from other: PeerID) -> Bool {
         guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
-        return ClusterClock.monotonicNanoseconds - connection.heardNanoseconds > duration.nanosecondsSaturating / 2
+        return ClusterClock.monotonicNanoseconds - connection.lastReceivedNanoseconds > duration.nanosecondsSaturating / 2
     }
 
     /// Makes the lease permanent, for a peer that runs without a network.

@@ -13,12 +13,12 @@ package final class PlacementUpdater: Sendable {
     private let coherence: NearCoherence
     private let writes: WriteTracking
     private let pendingRemovals: PendingRemovals
-    private let lostOwners: LostOwners
+    private let lostOwners: LostSlotTracker
     private let plugins: Plugins
 
     init(
         cluster: Cluster, caches: CacheRegistry, replicator: Replicator, coherence: NearCoherence, writes: WriteTracking,
-        pendingRemovals: PendingRemovals, lostOwners: LostOwners, plugins: Plugins
+        pendingRemovals: PendingRemovals, lostOwners: LostSlotTracker, plugins: Plugins
     ) {
         (self.cluster, self.caches, self.replicator, self.coherence, self.writes, self.pendingRemovals, self.lostOwners, self.plugins) = (
             cluster, caches, replicator, coherence, writes, pendingRemovals, lostOwners, plugins
@@ -37,10 +37,10 @@ package final class PlacementUpdater: Sendable {
         lock.withLock { _ in
             let before = cluster.routing
             guard before.view.map({ $0.version < view.version }) ?? true else { return false }  // Ignore an older list that arrives late.
-            cluster.directory.follow(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
+            cluster.directory.updateMembers(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
             let hasChanged = before.view?.digest != view.digest
             guard let placement = hasChanged ? placement(of: view) : before.placement else { return false }
-            if hasChanged { lostOwners.follow(view, after: before, now: cluster.milliseconds) }
+            if hasChanged { lostOwners.update(view, after: before, now: cluster.milliseconds) }
             publish(Routing(placement: placement, me: cluster.me, view: view), isNew: hasChanged)
             replicator.lease.update { $0.update(view, now: $1) }
             return hasChanged
@@ -59,15 +59,15 @@ package final class PlacementUpdater: Sendable {
         let isChange = isNew && !cluster.isObserver
         let effects = isChange ? replicator.decide(input(routing)) : []
         // Voting under the old placement must stop before the new one becomes visible.
-        if isChange, isForVoters { plugins.send(.willPlace(routing)) }
+        if isChange, isForVoters { plugins.send(.willChangePlacement(routing)) }
         let old = cluster.routing.placement, new = routing.placement
         let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
         cluster.table.publish(routing)
 
         // The new owners of moved slots do not know about this peer's near-cache entries. Invalidate them after publishing, because only
         // then do new reads go to the new owners.
-        coherence.near.suspect(moved)
-        plugins.send(.didPlace(routing, before: old, moved: moved))
+        coherence.near.markPossiblyStale(moved)
+        plugins.send(.didChangePlacement(routing, before: old, moved: moved))
         replicator.send(effects)
         writes.journal.tick()
         pendingRemovals.tick()
@@ -78,15 +78,15 @@ package final class PlacementUpdater: Sendable {
         var copies = Set(caches.filter { $0.scheme == nil }.map(\.options.copies))
         if copies.isEmpty { copies = [Self.defaultCopies] }
         let voters = caches.compactMap { $0.scheme?.copies }.max() ?? 0
-        return .placement(routing.placement, present: routing.present, copies: copies.sorted(), voters: voters)
+        return .placement(routing.placement, present: routing.reachableMembers, copies: copies.sorted(), voters: voters)
     }
 
     /// Marks local data as stale after this peer was declared dead, because other peers have owned its slots in the meantime.
-    package func returned() {
+    package func rejoinedAfterDeclaredDead() {
         replicator.handle(.returned)
         writes.journal.tick(wasDeclaredDead: true)
         coherence.near.removeAll()
-        coherence.changedEverything()
+        coherence.invalidateAll()
     }
 
     /// Restarts under a new ID, with no slots and no known members.
@@ -97,16 +97,16 @@ package final class PlacementUpdater: Sendable {
             replicator.startOver(as: me)
         }
         coherence.near.removeAll()
-        guard cluster.clock.startOver() else { return }
+        guard cluster.clock.adoptClusterTime() else { return }
         // The clock has moved backwards, so old stamps would win against new writes.
-        replicator.store.forgetCacheFloors()
-        coherence.near.startOver()
+        replicator.store.resetClearWatermarks()
+        coherence.near.reset()
         plugins.send(.clockMovedBack)
-        writes.copies.startOver()
+        writes.copies.reset()
         writes.fence.startOver()
         writes.journal.startOver()
         pendingRemovals.startOver()
-        coherence.changedEverything()
+        coherence.invalidateAll()
     }
 
     /// Adopts each new member list, until the task is cancelled.
@@ -129,17 +129,17 @@ package final class PlacementUpdater: Sendable {
 
     /// Lets operations proceed once discovery has finished and all discovered peers are placed. For an observer, this runs until it is
     /// cancelled, and lets operations proceed whenever a peer that holds slots is known.
-    package func followSearch(_ transport: PeerTransport) async {
+    package func followDiscovery(_ transport: PeerTransport) async {
         guard cluster.isObserver else {
             let isFound = await cluster.changes.wait {
                 !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
             }
             if isFound { replicator.lease.update { $0.join(now: $1) } }
-            return cluster.life.found(isFound)
+            return cluster.life.setJoined(isFound)
         }
         while !Task.isCancelled {
-            if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) { cluster.life.found(true) }
-            if await cluster.changes.wait(for: { cluster.routing.placement.isEmpty }) { cluster.life.found(false) }
+            if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) { cluster.life.setJoined(true) }
+            if await cluster.changes.wait(for: { cluster.routing.placement.isEmpty }) { cluster.life.setJoined(false) }
         }
     }
 }

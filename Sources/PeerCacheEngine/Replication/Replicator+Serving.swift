@@ -4,43 +4,43 @@ extension Replicator {
         let reply = message.reply, requester = reply.connection.peer
         /// If `body` returns nil, the request is refused and its sender asks again later.
         func answerLater(_ body: @escaping @Sendable () -> [UInt8]?) {
-            callers.beside(reply.connection) { [cluster] in reply.send(body().map { .body(ByteBuffer(bytes: $0)) } ?? cluster.notOwner) }
+            callers.offload(reply.connection) { [cluster] in reply.send(body().map { .body(ByteBuffer(bytes: $0)) } ?? cluster.notOwner) }
         }
         do throws(WireError) {
             switch message.request {
-            case .claim(let placement):
+            case .slotReport(let placement):
                 // Report only under the same placement, which guarantees that this peer accepts no more writes for the slots it has lost.
-                let (slots, isMissed) = try PageReader.claim(message.body), deadline = message.deadline
+                let (slots, isMissed) = try PayloadDecoder.reportRequest(message.body), deadline = message.deadline
                 answerLater { [self] in
                     guard cluster.routing.digest == placement else { return nil }
                     if isMissed { handle(.missed(slots, reportedBy: requester)) }
                     return answer(to: slots, of: requester, placement: placement, until: deadline).map { slotExchange.encode($0) }
                 }
             case .compare:
-                let others = try PageReader.compare(message.body)
+                let others = try PayloadDecoder.compare(message.body)
                 answerLater { [self] in
-                    comparing { PageWriter.differences(slotExchange.differences(from: others, of: requester, isComparable: $0)) }
+                    comparing { PayloadEncoder.differences(slotExchange.differences(from: others, of: requester, isComparable: $0)) }
                 }
             case .pull(let isTakeover, let withExpired, let since, let placement):
-                let pull = try PageReader.pull(message.body)
+                let pull = try PayloadDecoder.pull(message.body)
                 guard isTakeover else { return send(pull, reply, withExpired: withExpired) }
                 // Check with the machine, because a slot that is stored only for strict caches would make the other caches look empty.
-                callers.beside(reply.connection) { [self] in
+                callers.offload(reply.connection) { [self] in
                     func sendable() -> PullRequest? {
                         state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }
                     }
                     guard let part = sendable() else { return reply.send(cluster.notOwner) }
-                    if part.slots.isEmpty { return reply.refuse(.notHolder) }
+                    if part.slots.isEmpty { return reply.reject(.notHolder) }
                     send(part, reply, withExpired: withExpired, since: since) { sendable()?.slots.count ?? 0 >= part.slots.count }
                 }
-            default: reply.refuse(.unsupported)
+            default: reply.reject(.unsupported)
             }
-        } catch { reply.refuse(.malformed) }
+        } catch { reply.reject(.malformed) }
     }
 
     /// - Parameter isValid: Called after the batch has been read. If it returns `false`, the other peer must retry.
     private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isValid: () -> Bool = { true }) {
-        guard let page = slotExchange.page(pull, withExpired: withExpired, since: since) else { return reply.refuse(.notHolder) }
-        reply.send(isValid() ? .body(ByteBuffer(bytes: page)) : .refused(.overloaded))
+        guard let page = slotExchange.page(pull, withExpired: withExpired, since: since) else { return reply.reject(.notHolder) }
+        reply.send(isValid() ? .body(ByteBuffer(bytes: page)) : .rejected(.overloaded))
     }
 }

@@ -54,7 +54,7 @@ package final class Replicator: Sendable {
     package var counts: (unsettled: Int, owed: Int, dirty: Int) {
         state.withLock { state in
             markMisses(&state)
-            return (state.machine.unsettledCount, state.machine.owedCount, state.machine.dirtyCount)
+            return (state.machine.unsettledCount, state.machine.pendingHandoffCount, state.machine.dirtyCount)
         }
     }
 
@@ -67,7 +67,7 @@ package final class Replicator: Sendable {
     }
 
     /// Whether other peers still need data or notifications from this one. A leaving peer checks this often, so the scan exits early.
-    package var isNeededByOthers: Bool { hasUnreportedMisses || state.withLock { $0.machine.hasOwedSlots } }
+    package var isNeededByOthers: Bool { hasUnreportedMisses || state.withLock { $0.machine.hasPendingHandoffs } }
 
     // MARK: Inputs from event loops
 
@@ -77,7 +77,7 @@ package final class Replicator: Sendable {
     func missed(_ slots: SlotSet, by replica: PeerID) { inbox.withLock { $0.misses[replica, default: SlotSet()].formUnion(slots) } }
 
     /// Moves a slot that is being taken over to the front of the transfer queue, because a request is waiting for it.
-    func demand(_ slot: Slot) {
+    func prioritize(_ slot: Slot) {
         inbox.withLock { $0.demanded.insert(slot) }
         wake()
     }
@@ -116,7 +116,7 @@ package final class Replicator: Sendable {
     /// - Parameter deadline: The monotonic time in nanoseconds at which the requester gives up.
     /// - Returns: `nil` if the placements differ or the deadline has passed. On a busy machine, answering expired requests would leave no
     ///   time for the current ones.
-    package func answer(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> ClaimAnswer? {
+    package func answer(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> ReportResponse? {
         var calls: [ReplicaMachine.Effect] = []
         defer { send(calls) }
         return state.withLock { state in
@@ -124,8 +124,8 @@ package final class Replicator: Sendable {
             markMisses(&state)
             lease.reportChanges { calls += step($0, &state) }
             var effects: [ReplicaMachine.Effect] = []
-            let answer = state.machine.answer(to: slots, of: requester, isEmpty: store.isBlank, into: &effects)
-            carryOut(effects, state)
+            let answer = state.machine.answer(to: slots, of: requester, isEmpty: store.isEmpty, into: &effects)
+            apply(effects, state)
             return answer
         }
     }
@@ -151,10 +151,10 @@ package final class Replicator: Sendable {
     /// Empties the store and continues under a new peer id. No requests may be routed to this peer meanwhile.
     package func startOver(as me: PeerID) {
         state.withLock { state in
-            state.machine.startOver(as: me)
+            state.machine.reset(as: me)
             lease.startOver(as: me)
             for slot in Slot.all {
-                store.forget(slot)
+                store.release(slot)
                 held[slot] = 0
                 availabilities[slot] = SlotAvailability.owner.rawValue
             }
@@ -165,17 +165,17 @@ package final class Replicator: Sendable {
 
     private func step(_ input: ReplicaMachine.Input, _ state: inout State) -> [ReplicaMachine.Effect] {
         var effects: [ReplicaMachine.Effect] = []
-        state.machine.handle(input, now: cluster.clock.now(), isEmpty: store.isBlank, into: &effects)
-        carryOut(effects, state)
+        state.machine.handle(input, now: cluster.clock.now(), isEmpty: store.isEmpty, into: &effects)
+        apply(effects, state)
         return effects
     }
 
-    private func carryOut(_ effects: [ReplicaMachine.Effect], _ state: State) {
+    private func apply(_ effects: [ReplicaMachine.Effect], _ state: State) {
         if effects.isEmpty { return }
         let caches = caches.all.filter { $0.scheme == nil }.map { (index: $0.index, copies: $0.options.copies) }
         for effect in effects {
             switch effect {
-            case .store(let slot, .forget):
+            case .store(let slot, .discard):
                 held[slot] = 0
                 forget(slot, state) { $0.scheme == nil }
             case .store(let slot, let change):
@@ -190,10 +190,10 @@ package final class Replicator: Sendable {
     /// Discards a slot's entries of some caches, and frees the slot if no machine has a copy of it any more.
     package func forget(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
         guard holds(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
-            return store.forget(slot)
+            return store.release(slot)
         }
         let droppedCaches = Set(caches.all.filter(shouldDrop).map(\.index))  // Used only for lookups.
-        if !droppedCaches.isEmpty { store.forget(slot) { droppedCaches.contains($0) } }
+        if !droppedCaches.isEmpty { store.release(slot) { droppedCaches.contains($0) } }
     }
 
     package func send(_ effects: [ReplicaMachine.Effect]) {
@@ -223,7 +223,7 @@ package final class Replicator: Sendable {
     /// Like ``isServing(_:)``, for a request that will be retried. If this peer is still taking the slot over, it fetches that slot next.
     package func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
         let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
-        if admission == .takingOver { demand(Slot(hash: hash)) }
+        if admission == .takingOver { prioritize(Slot(hash: hash)) }
         return admission == .admitted
     }
 
@@ -233,7 +233,7 @@ package final class Replicator: Sendable {
         for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.options.copies ?? 1 }) {
             guard let cache = caches[notice.cache], let connection = cluster.directory.connection(to: notice.replica), !connection.isStalled
             else { continue }
-            connection.post(cache.message(.noteReads, body: notice.hashes.withUnsafeBytes { Array($0) }))
+            connection.post(cache.message(.reportReads, body: notice.hashes.withUnsafeBytes { Array($0) }))
         }
     }
 }

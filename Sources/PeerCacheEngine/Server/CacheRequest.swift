@@ -21,17 +21,17 @@ package struct CacheRequest {
     ///   - isSmall: Whether to treat a value that would be sent in chunks as missing.
     ///   - refreshes: Whether to refresh the value if it is due.
     ///   - vanished: The status to send if a large value disappears, or `isStillValid` fails, before the value is copied.
-    package func answerHeld(
+    package func respondWithStoredValue(
         keepsNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
         else vanished: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) -> Bool {
         var isAnswered = false, largeBytes = 0, due: Stamp?
         let withTags = message.wantsTags, reader = keepsNear ? reply.connection.peer : nil, now = cache.cluster.clock.tick()
-        _ = cache.visitHeld(view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: withTags) {
+        _ = cache.visitStored(view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: withTags) {
             info, content, near in
             guard isStillValid() else { return }
             isAnswered = true
-            if refreshes, cache.isDue(hash, info) { due = info.stamp }
+            if refreshes, cache.isRefreshDue(hash, info) { due = info.stamp }
             guard content.byteCount == info.valueBytes + (withTags ? info.tagBytes : 0) else { return largeBytes = info.valueBytes }
             content.withUnsafeBytes { bytes in
                 let (tags, value) = withTags ? info.split(bytes) : (UnsafeRawBufferPointer(start: nil, count: 0), bytes)
@@ -41,15 +41,15 @@ package struct CacheRequest {
         if let due { cache.refresh(key, above: due) }
         guard largeBytes > 0 else { return isAnswered }
         if isSmall { return false }
-        cache.answerLarge(
+        cache.respondWithLargeValue(
             key, byteCount: largeBytes, reply, keepsNear: keepsNear, orExpired: orExpired, withTags: withTags, else: vanished,
             if: isStillValid)
         return true
     }
 
     /// Responds with a miss and the key's latest known stamp. A peer that has released the slot lacks that stamp, and rejects the request.
-    package func answerAbsent() {
-        reply.send(cache.holder.isHeld(hash) ? .absent(known: cache.guardStamp(view)) : .refused(.notHolder))
+    package func respondWithMiss() {
+        reply.send(cache.keyHolder.hasSlot(hash) ? .absent(known: cache.latestKnownStamp(view)) : .rejected(.notHolder))
     }
 
     /// If the request reads or writes a key that a transaction has locked, queues it behind the lock and returns true.
@@ -61,15 +61,15 @@ package struct CacheRequest {
         case .get, .refresh: reads = [key.bytes]
         case .getMany: reads = WireKeys(message.body)?.map { Array($0) } ?? []
         case .write, .removeOlder: write = key.bytes
-        case .change(_, _, let own, _): (write, turn) = (key.bytes, own)
+        case .compareAndSet(_, _, let own, _): (write, turn) = (key.bytes, own)
         default: break
         }
         let locked = reads.filter(queue.blocksRead)
-        guard write.map({ queue.blocksWrite(of: $0, turn: turn) }) ?? !locked.isEmpty else { return false }
+        guard write.map({ queue.blocksWrite(of: $0, updateLock: turn) }) ?? !locked.isEmpty else { return false }
         let deferred = DeferredMessage(message)
         callers.start(reply) { [cache, callers, write, turn] in
             func resume() { deferred.withMessage { serve(CacheRequest($0, cache: cache, callers: callers)) } }
-            if let write { return await queue.write(write, turn: turn, resume) }
+            if let write { return await queue.write(write, updateLock: turn, resume) }
             for key in locked { await queue.waitToRead(key) }
             resume()
         }
@@ -79,17 +79,17 @@ package struct CacheRequest {
 
 extension UntypedCache {
     /// Answers with a large stored value. It is copied only when the connection has room for it, and not on the event loop.
-    func answerLarge(
+    func respondWithLargeValue(
         _ key: HashedKey, byteCount: Int, _ reply: Reply, keepsNear: Bool, orExpired: Bool = false, withTags: Bool, miss: WireMiss? = nil,
         else vanished: ResponseStatus, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) {
-        reply.connection.whenRoom(for: byteCount, answering: reply.id, isKept: false) { [self] in
+        reply.connection.reserve(for: byteCount, answering: reply.id, isRetainedByQueue: false) { [self] in
             let answer: @Sendable () -> Void = { [self] in
-                defer { reply.connection.giveBack(room: byteCount) }
-                guard let found = heldLarge(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
+                defer { reply.connection.releaseReservation(room: byteCount) }
+                guard let found = storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
                     // `noLoader` is an owner's authoritative miss, but the slot may have been handed off and released meanwhile.
                     if vanished == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }
-                    return reply.send(vanished == .absent ? .absent(known: guardStamp(key)) : .refused(vanished))
+                    return reply.send(vanished == .absent ? .absent(known: guardStamp(key)) : .rejected(vanished))
                 }
                 let near = keepsNear ? share(key, found.stamp, with: reply.connection.peer) : 0
                 reply.send(
@@ -103,14 +103,14 @@ extension UntypedCache {
     package func answer(_ reply: Reply, with result: LoadResult, nearNumber: UInt64 = 0, miss: WireMiss? = nil) {
         switch result {
         case .value(let loaded) where loaded.bytes.readableBytes <= reply.connection.limits.valueBytesMax:
-            reply.send(.value(Found(loaded).withTags(if: reply.acceptsTags), nearNumber: nearNumber, miss: miss))
-        case .value, .tooLong: reply.refuse(.valueTooLarge)
+            reply.send(.value(FoundValue(loaded).withTags(if: reply.acceptsTags), nearNumber: nearNumber, miss: miss))
+        case .value, .tooLarge: reply.reject(.valueTooLarge)
         case .absent: reply.send(.absent(miss: miss))
         case .lease(let lease): reply.send(.load(lease: lease.number, replacing: lease.old, miss: miss))
-        case .unsettled: reply.send(cluster.notOwner)
+        case .notServing: reply.send(cluster.notOwner)
         case .refused:
             counters.add(.loadsRefused)
-            reply.refuse(.overloaded)
+            reply.reject(.overloaded)
         case .failed(let error): reply.send(Response(loadError: error))
         }
     }
@@ -119,9 +119,9 @@ extension UntypedCache {
 extension Response {
     init(loadError error: any Error) {
         switch error.coded?.kind {
-        case .overloaded: self = .refused(.overloaded)
+        case .overloaded: self = .rejected(.overloaded)
         case .loadTimedOut: self = .timedOut(error.coded?.message ?? "")
-        case .shuttingDown: self = .refused(.shuttingDown)
+        case .shuttingDown: self = .rejected(.shuttingDown)
         default: self = .loadFailed("\(error)")
         }
     }

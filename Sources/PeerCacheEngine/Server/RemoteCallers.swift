@@ -9,7 +9,7 @@ package final class RemoteCallers: Sendable {
     private static let waitersPerPeerMax = 65_536
 
     /// The maximum number of requests per connection that are offloaded to a task because they take long to compute.
-    private static let besidePerPeerMax = 256
+    private static let maxOffloadedPerPeer = 256
 
     private struct Load {
         let cache: UntypedCache
@@ -28,7 +28,7 @@ package final class RemoteCallers: Sendable {
     /// The outstanding work of one connection.
     private struct Caller {
         var taskCount = 0
-        var besideCount = 0
+        var offloadedCount = 0
         var waiterCount = 0
         var leases: [LeaseID: Lease] = [:]
         /// The awaited loads by request ID and ticket, so that cancellation can release them. A batch or a reused ID has several tickets.
@@ -52,13 +52,13 @@ package final class RemoteCallers: Sendable {
     /// The table is keyed by connection identity, because connection IDs start over when the peer takes a new ID.
     private let callers = Lock<[ObjectIdentifier: Caller]>([:])
     /// The name hashes of the unknown or incompatible caches for which a warning has been logged.
-    private let named = Lock<Set<UInt64>>([])
-    private static let namedMax = 64
+    private let warnedCaches = Lock<Set<UInt64>>([])
+    private static let maxWarnedCaches = 64
 
     private let cluster: Cluster
     private let caches: CacheRegistry
     /// Runs the `getMany` requests that wait for loads. There can be many, and they must not hold up writes.
-    let batchAnswers = TaskOwner(countMax: 16_384)
+    let batchTasks = TaskOwner(countMax: 16_384)
 
     init(cluster: Cluster, caches: CacheRegistry) { (self.cluster, self.caches) = (cluster, caches) }
 
@@ -71,12 +71,13 @@ package final class RemoteCallers: Sendable {
             return nil
         }
         // A versioned cache also rejects untyped callers, because their values do not begin with a source version.
-        guard cache.takes(types: message.fingerprint), !(isForOwner && message.fingerprint == 0 && cache.types.isVersioned) else {
+        guard cache.acceptsFingerprint(types: message.fingerprint), !(isForOwner && message.fingerprint == 0 && cache.types.isVersioned)
+        else {
             warn(of: message, "Another peer uses different types for a cache; rename the new cache and set its `replaces`")
-            message.reply.refuse(.incompatible)
+            message.reply.reject(.incompatible)
             return nil
         }
-        guard !isForOwner || cluster.life.speaksAsOwner else {
+        guard !isForOwner || cluster.life.hasJoined else {
             message.reply.send(cluster.notOwner)
             return nil
         }
@@ -109,15 +110,15 @@ package final class RemoteCallers: Sendable {
     /// Joins a load on behalf of a remote caller.
     /// - Parameters:
     ///   - known: The latest stamp that the caller knows for the key.
-    ///   - offers: Whether the caller can load the key itself.
+    ///   - callerCanLoad: Whether the caller can load the key itself.
     package func joinLoad(
-        _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, offers: Bool = false,
+        _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, callerCanLoad: Bool = false,
         _ answer: @escaping SingleFlight.Waiter
     ) {
         let connection = ObjectIdentifier(reply.connection), request = reply.id
         let entered = callers.withLock { $0[connection]?.enter(Load(cache: cache, waiter: 0), request) ?? nil }
         guard let ticket = entered else { return answer(.refused) }
-        let waiter = cache.joinLoad(key, known: known, offers: offers) { result in
+        let waiter = cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad) { result in
             let isRegistered = self.callers.withLock { callers in
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
                 callers[connection]?.leave(request, ticket)
@@ -164,17 +165,17 @@ package final class RemoteCallers: Sendable {
 
     /// Removes a lease that a caller has ended, or returns `nil` if the connection has no such lease.
     /// - Returns: The loads that granted the lease. They differ from `cache.loads` if the cache has been registered again since.
-    func takeBack(_ number: UInt64, of cache: UntypedCache, _ connection: PeerConnection) -> SingleFlight? {
+    func removeLease(_ number: UInt64, of cache: UntypedCache, _ connection: PeerConnection) -> SingleFlight? {
         let id = LeaseID(cache: cache.index, number: number)
         return callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }?.cache.loads
     }
 
     // MARK: Limits and rejections
 
-    /// Logs a warning once per cache name, for up to ``namedMax`` names. Such warnings are expected while a deploy adds a cache.
+    /// Logs a warning once per cache name, for up to ``maxWarnedCaches`` names. Such warnings are expected while a deploy adds a cache.
     private func warn(of request: IncomingMessage, _ message: Logger.Message) {
         let connection = request.reply.connection
-        guard named.withLock({ $0.count < Self.namedMax && $0.insert(publicHash(request.cache)).inserted }) else { return }
+        guard warnedCaches.withLock({ $0.count < Self.maxWarnedCaches && $0.insert(publicHash(request.cache)).inserted }) else { return }
         cluster.logger.warning(
             message,
             metadata: [
@@ -194,7 +195,7 @@ package final class RemoteCallers: Sendable {
             return true
         }
         guard isEntered else {
-            reply.refuse(.overloaded)
+            reply.reject(.overloaded)
             return false
         }
         // This has no effect if the connection has closed.
@@ -205,26 +206,26 @@ package final class RemoteCallers: Sendable {
         }
         if started == nil {
             leave()
-            reply.refuse(cluster.tasks.isStopped ? .shuttingDown : .overloaded)
+            reply.reject(cluster.tasks.isStopped ? .shuttingDown : .overloaded)
         }
         return started != nil
     }
 
     /// Offloads long-running work to a task, or runs it inline if too many tasks are running. The work is never rejected, because waiting
     /// loads or a busy connection must not block takeover requests.
-    func beside(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {
+    func offload(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {
         let isEntered = callers.withLock { callers in
-            guard let count = callers[ObjectIdentifier(connection)]?.besideCount, count < Self.besidePerPeerMax else { return false }
-            callers[ObjectIdentifier(connection)]?.besideCount += 1
+            guard let count = callers[ObjectIdentifier(connection)]?.offloadedCount, count < Self.maxOffloadedPerPeer else { return false }
+            callers[ObjectIdentifier(connection)]?.offloadedCount += 1
             return true
         }
         guard isEntered else { return body() }
         let started = cluster.tasks.start {
             body()
-            self.callers.withLock { $0[ObjectIdentifier(connection)]?.besideCount -= 1 }
+            self.callers.withLock { $0[ObjectIdentifier(connection)]?.offloadedCount -= 1 }
         }
         if started != nil { return }
-        callers.withLock { $0[ObjectIdentifier(connection)]?.besideCount -= 1 }
+        callers.withLock { $0[ObjectIdentifier(connection)]?.offloadedCount -= 1 }
         body()
     }
 }

@@ -11,9 +11,9 @@ struct RemovalServer: Sendable {
 
     func clear(_ message: IncomingMessage, upTo stamp: Stamp, _ scope: RemovalScope) {
         let reply = message.reply, cache = caches[message.cache]
-        guard cluster.clock.accepts(stamp) else { return reply.refuse(.clockSkew) }
+        guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
         if let cache {
-            cache.clearHere(upTo: stamp)
+            cache.clearLocally(upTo: stamp)
             relay(tags: nil, in: cache, upTo: stamp, scope, reply)
         }
         let response = acknowledgement(under: scope.placement)
@@ -23,9 +23,9 @@ struct RemovalServer: Sendable {
 
     func removeTags(_ message: IncomingMessage, _ scope: RemovalScope) {
         let reply = message.reply
-        guard let removals = try? WireTagRemovals(message.body) else { return reply.refuse(.malformed) }
+        guard let removals = try? WireTagRemovals(message.body) else { return reply.reject(.malformed) }
         let latest = Stamp(clock: removals.records.map(\.clock).max() ?? 0, origin: 0)
-        guard cluster.clock.accepts(latest) else { return reply.refuse(.clockSkew) }
+        guard cluster.clock.accepts(latest) else { return reply.reject(.clockSkew) }
         let cache = caches[message.cache]
         // A forwarded request is applied at once, because it must take effect before the messages that follow it.
         guard !removals.recipients.isEmpty else {
@@ -34,36 +34,36 @@ struct RemovalServer: Sendable {
         }
         let apply = { @Sendable [self] in
             if let cache {
-                cache.removeHere(removals.records)
+                cache.removeLocally(removals.records)
                 tagForwarder.forward(removals.records, of: cache, except: removals.recipients)
                 relay(tags: removals.records.map(\.tag), in: cache, upTo: latest, scope, reply)
             }
             reply.send(acknowledgement(under: scope.placement))
         }
-        if removals.records.count > Self.recordsOnEventLoopMax { callers.beside(reply.connection, apply) } else { apply() }
+        if removals.records.count > Self.recordsOnEventLoopMax { callers.offload(reply.connection, apply) } else { apply() }
     }
 
     /// Handles a `clearCache` request with tags, which is how peers of commit a5176cb remove a tag.
     func removeLegacyTags(_ tags: [HashedTag], _ message: IncomingMessage, upTo stamp: Stamp, _ scope: RemovalScope) {
         let reply = message.reply
-        guard cluster.clock.accepts(stamp) else { return reply.refuse(.clockSkew) }
+        guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
         if let cache = caches[message.cache] {
             let records = tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
-            cache.removeHere(records)
+            cache.removeLocally(records)
             // A legacy request does not list its recipients. If it has no placement, it has already been forwarded.
             if scope.placement != 0 { tagForwarder.forward(records, of: cache) { !$0.record.hasLegacyTags } }
             relay(tags: tags, in: cache, upTo: stamp, scope, reply)
         } else {
-            for tag in tags { store.removeTag(tag.legacyHash, through: stamp.clock) }
+            for tag in tags { store.removeLegacyTag(tag.legacyHash, through: stamp.clock) }
         }
         reply.send(acknowledgement(under: scope.placement))
     }
 
     private func applyForwarded(_ records: [TagRemovalRecord], to cache: UntypedCache) {
-        cache.removeHere(records.filter { $0.tag != .wildcard })
+        cache.removeLocally(records.filter { $0.tag != .wildcard })
         guard let missed = records.first(where: { $0.tag == .wildcard }) else { return }
         store.removeAllTaggedValues(in: cache.index, through: missed.clock)
-        cache.near.suspect(cache: cache.index.value)
+        cache.near.markPossiblyStale(cache: cache.index.value)
     }
 
     /// Propagates an observer's removal to other regions on its behalf, because an observer has no links to them.

@@ -7,7 +7,7 @@ struct RequestServer: MessageHandler {
     let caches: CacheRegistry
     let callers: RemoteCallers
     let replicator: Replicator
-    let copies: CopyTracker
+    let copies: ReplicationTracker
     let coherence: NearCoherence
     let removals: RemovalServer
     let plugins: Plugins
@@ -16,7 +16,7 @@ struct RequestServer: MessageHandler {
         let reply = message.reply
         func request(isForOwner: Bool) -> CacheRequest? { callers.accept(message, isForOwner: isForOwner) }
         switch message.request {
-        case .get, .getMany, .refresh, .write, .writeMany, .removeOlder, .look, .change, .endTurn:
+        case .get, .getMany, .refresh, .write, .writeMany, .removeOlder, .readForUpdate, .compareAndSet, .releaseUpdateLock:
             if let request = request(isForOwner: true), !request.deferIfLocked(then: Self.serve) { Self.serve(request) }
         case .getFromReplica, .fetch: if let request = request(isForOwner: false) { Self.serve(request) }
         case .replicate(let stamp): if let request = request(isForOwner: false) { request.cache.owner.applyAsReplica(request, stamp) }
@@ -26,15 +26,15 @@ struct RequestServer: MessageHandler {
         case .clear(let stamp, let scope): removals.clear(message, upTo: stamp, scope)
         case .removeTags(let scope): removals.removeTags(message, scope)
         case .removeLegacyTags(let tags, let stamp, let scope): removals.removeLegacyTags(tags.tags, message, upTo: stamp, scope)
-        case .claim, .pull, .compare: replicator.serve(message, callers)
-        case .readClock: reply.send(.clock(copiedThrough: copies.copiedThrough))
+        case .slotReport, .pull, .compare: replicator.serve(message, callers)
+        case .readClock: reply.send(.clock(copiedThrough: copies.replicatedThrough))
         case .renewLease:
             let routing = cluster.routing, isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
             reply.send(isGranted ? .ok : .notOwner(placement: routing.digest))
-        case .noteReads:
+        case .reportReads:
             if let cache = caches[message.cache] { cache.store.noteReads(message.body, in: cache.index) }
             reply.send(.ok)
-        default: if !plugins.all.contains(where: { $0.answer(message) }) { reply.refuse(.unsupported) }
+        default: if !plugins.all.contains(where: { $0.handleRequest(message) }) { reply.reject(.unsupported) }
         }
     }
 
@@ -49,15 +49,17 @@ struct RequestServer: MessageHandler {
         case .getFromReplica(let allowsExpired): owner.serveAsReplica(request, allowsExpired: allowsExpired)
         case .fetch(let allowsExpired, let onlyIfSmall):
             request.cache.counters.add(.served)
-            if !request.answerHeld(orExpired: allowsExpired, isSmall: onlyIfSmall) { request.answerAbsent() }
+            if !request.respondWithStoredValue(orExpired: allowsExpired, isSmall: onlyIfSmall) { request.respondWithMiss() }
         case .write(let begun, let fence, let keepsNear): owner.serveWrite(request, begun: begun, fence: fence, keepsNear: keepsNear)
         case .writeMany(let begun, let fence, let ttl, let jitter, let isRemoval):
             owner.serveWriteMany(request, begun: begun, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
-        case .look(let isReadOnly, let wantsTurn): owner.serveLook(request, isReadOnly: isReadOnly, wantsTurn: wantsTurn)
-        case .change(_, let expected, let lockToken, let preserved):
-            owner.serveChange(request, after: Look(found: nil, guardStamp: expected, turn: lockToken), keeping: preserved)
-        case .endTurn(let lockToken): request.cache.updateQueue.end(request.key.bytes, lockToken)
-        default: request.reply.refuse(.incompatible)
+        case .readForUpdate(let isReadOnly, let wantsTurn):
+            owner.serveReadForUpdate(request, isReadOnly: isReadOnly, wantsUpdateLock: wantsTurn)
+        case .compareAndSet(_, let expected, let lockToken, let preserved):
+            owner.serveCompareAndSet(
+                request, after: VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken), keeping: preserved)
+        case .releaseUpdateLock(let lockToken): request.cache.updateQueue.release(request.key.bytes, lockToken)
+        default: request.reply.reject(.incompatible)
         }
     }
 
@@ -74,7 +76,7 @@ struct RequestServer: MessageHandler {
     func closed(_ connection: PeerConnection) {
         removals.tagForwarder.closed(connection)
         callers.closed(connection)
-        guard !connection.hasEndedInOrder else { return }
+        guard !connection.closedGracefully else { return }
         coherence.closed(to: connection.peer)
         copies.lost(to: connection.peer)
     }

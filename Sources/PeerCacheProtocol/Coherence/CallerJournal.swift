@@ -45,7 +45,7 @@ package struct CallerJournal: Sendable {
     }
 
     /// Adds an entry. Returns `false` if the journal is full.
-    package mutating func note(_ entry: Entry, at owner: PeerID) -> Bool {
+    package mutating func record(_ entry: Entry, at owner: PeerID) -> Bool {
         guard count < countMax, cost + entry.cost <= bytesMax else { return false }
         byOwner[owner, default: []].append(entry)
         count += 1
@@ -54,9 +54,9 @@ package struct CallerJournal: Sendable {
     }
 
     /// Removes the entries that `owner` has replicated, up to the given clock reading. This is linear in the owner's number of entries.
-    package mutating func copied(through clock: UInt64, by owner: PeerID) {
+    package mutating func removeReplicated(through clock: UInt64, by owner: PeerID) {
         guard let entries = take(of: owner) else { return }
-        for entry in entries where entry.stamp.clock > clock { _ = note(entry, at: owner) }
+        for entry in entries where entry.stamp.clock > clock { _ = record(entry, at: owner) }
     }
 
     /// Removes and returns the entries to replay, which are those of departed owners. If this peer's lease has lapsed, it returns all

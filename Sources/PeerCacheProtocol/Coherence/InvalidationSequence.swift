@@ -6,12 +6,12 @@ package struct InvalidationSequence: Sendable {
     package init() {}
 
     /// Records an invalidation. Returns `false` if an earlier one is missing.
-    package mutating func received(_ number: UInt64) -> Bool { advance(to: number, isOwnNumber: true) }
+    package mutating func recordInvalidation(_ number: UInt64) -> Bool { advance(to: number, isInvalidation: true) }
 
     /// Records a response that the owner sent after the invalidation `number`. Returns `false` if an invalidation is missing.
-    package mutating func expect(_ number: UInt64) -> Bool { advance(to: number, isOwnNumber: false) }
+    package mutating func recordResponse(_ number: UInt64) -> Bool { advance(to: number, isInvalidation: false) }
 
-    private mutating func advance(to number: UInt64, isOwnNumber: Bool) -> Bool {
+    private mutating func advance(to number: UInt64, isInvalidation: Bool) -> Bool {
         guard let last else {
             self.last = number
             return true
@@ -19,6 +19,6 @@ package struct InvalidationSequence: Sendable {
         // The message was delayed, because it used another connection or was handled by a slower thread.
         guard number > last else { return true }
         self.last = number
-        return isOwnNumber && number == last + 1
+        return isInvalidation && number == last + 1
     }
 }

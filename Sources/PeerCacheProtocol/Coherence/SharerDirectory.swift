@@ -11,13 +11,13 @@ package struct SharerDirectory: Sendable {
         /// The clock reading of the newest stamp that was shared.
         var clock: UInt64 = 0
         /// The time at which the last near-cache entry expires, in milliseconds.
-        var until: UInt64 = 0
+        var expiresAt: UInt64 = 0
     }
     private static let ways = 4
     package static let entryBytes = MemoryLayout<Entry>.stride
 
     /// An entry that was evicted from a full set.
-    package struct Displaced: Equatable, Sendable {
+    package struct EvictedEntry: Equatable, Sendable {
         package var hash: UInt64
         package var sharers: UInt64
     }
@@ -39,7 +39,7 @@ package struct SharerDirectory: Sendable {
     /// - Parameters:
     ///   - clock: The clock reading of the value's stamp.
     ///   - until: The time at which the near-cache entries expire. Like `now`, it is in milliseconds.
-    package mutating func share(_ hash: UInt64, clock: UInt64, with sharers: UInt64, until: UInt64, now: UInt64) -> Displaced? {
+    package mutating func share(_ hash: UInt64, clock: UInt64, with sharers: UInt64, until: UInt64, now: UInt64) -> EvictedEntry? {
         if entries.isEmpty { entries = Array(repeating: Entry(), count: capacity) }
         let first = first(of: hash)
         var victim = first
@@ -47,18 +47,18 @@ package struct SharerDirectory: Sendable {
             if entries[index].sharers != 0, entries[index].hash == hash {
                 entries[index].sharers |= sharers
                 entries[index].clock = max(entries[index].clock, clock)
-                entries[index].until = max(entries[index].until, until)
+                entries[index].expiresAt = max(entries[index].expiresAt, until)
                 return nil
             }
-            if isFree(index, now) || (!isFree(victim, now) && entries[index].until < entries[victim].until) { victim = index }
+            if isFree(index, now) || (!isFree(victim, now) && entries[index].expiresAt < entries[victim].expiresAt) { victim = index }
         }
         let old = entries[victim], isFree = isFree(victim, now)
-        entries[victim] = Entry(hash: hash, sharers: sharers, clock: clock, until: until)
-        return isFree ? nil : Displaced(hash: old.hash, sharers: old.sharers)
+        entries[victim] = Entry(hash: hash, sharers: sharers, clock: clock, expiresAt: until)
+        return isFree ? nil : EvictedEntry(hash: old.hash, sharers: old.sharers)
     }
 
     /// Returns the sharers to notify of a change, in constant time. The entry is kept if a sharer already has the new value.
-    package mutating func changed(_ hash: UInt64, clock: UInt64, now: UInt64) -> UInt64 {
+    package mutating func sharersToInvalidate(_ hash: UInt64, clock: UInt64, now: UInt64) -> UInt64 {
         guard !entries.isEmpty else { return 0 }
         let first = first(of: hash)
         for index in first..<first + Self.ways where entries[index].sharers != 0 && entries[index].hash == hash {
@@ -72,7 +72,7 @@ package struct SharerDirectory: Sendable {
     /// Empties the directory. Call this after instructing all sharers to drop all their entries.
     package mutating func removeAll() { entries = [] }
 
-    private func isFree(_ index: Int, _ now: UInt64) -> Bool { entries[index].sharers == 0 || entries[index].until <= now }
+    private func isFree(_ index: Int, _ now: UInt64) -> Bool { entries[index].sharers == 0 || entries[index].expiresAt <= now }
 
     private func first(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash & UInt64(setCount - 1)) * Self.ways }
 }

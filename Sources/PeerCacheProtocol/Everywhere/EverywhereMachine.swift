@@ -31,11 +31,11 @@ package struct EverywhereMachine: Sendable {
         /// Mint a stamp, run the loader, and call ``loaded(_:under:now:)``.
         case load(number: UInt64)
         /// The load has timed out and counts as failed.
-        case giveUp(number: UInt64)
+        case timeOut(number: UInt64)
     }
 
     /// How to respond to another instance's comparison request.
-    package enum Verdict: Hashable, Sendable {
+    package enum ComparisonResult: Hashable, Sendable {
         /// This instance has a newer value, and responds with it.
         case newer
         /// This instance is behind. Compare with the sender, then evaluate the request again.
@@ -43,23 +43,23 @@ package struct EverywhereMachine: Sendable {
         /// Both instances have the same stamp. `agrees` is true if they also see the same members and this instance's value is complete.
         case same(agrees: Bool)
         /// The sender is not a known member yet. Only known members get a value, because ``isEverywhere(_:)`` relies on that.
-        case stranger
+        case unknownMember
     }
 
     /// The other instance's response to a comparison.
-    package enum Answer: Hashable, Sendable {
+    package enum Response: Hashable, Sendable {
         /// The instance has the value with this stamp, and sees the same members.
         case has(Stamp)
         /// The instance has the same value, but sees different members.
         case disagrees
         /// The instance either returned a newer value, which has been taken, or has no value.
-        case heard
+        case noNewerValue
         /// The instance has not registered a value with this name, so it has no readers.
-        case unaware
+        case notRegistered
         /// The instance uses a different type or codec, and keeps its own value.
         case incompatible
         /// The instance does not know this one as a member yet.
-        case stranger
+        case unknownMember
         case none
     }
 
@@ -84,22 +84,22 @@ package struct EverywhereMachine: Sendable {
         let replaces: Stamp?
     }
 
-    private struct Other {
+    private struct MemberState {
         /// A lower bound on the member's stamp, or `nil` if it has not responded yet.
-        var has: Stamp?
-        var isAsked = false
-        var isUnaware = false, isIncompatible = false
+        var knownStamp: Stamp?
+        var hasRequestInFlight = false
+        var isUnregistered = false, isIncompatible = false
         /// The number of consecutive requests without a response.
-        var misses = 0
+        var failureCount = 0
         /// The earliest time for a retry, and the time of the next periodic poll, in monotonic nanoseconds.
         var retryAt = Int64.min
         var pollAt = Int64.min
 
         /// Whether the member is excluded from the protocol for this value.
-        var isOut: Bool { isUnaware || isIncompatible }
+        var isExcluded: Bool { isUnregistered || isIncompatible }
 
         /// Clears the exclusion and the backoff, so that the member is contacted again.
-        mutating func forgive() { (isUnaware, isIncompatible, misses, retryAt) = (false, false, 0, .min) }
+        mutating func readmit() { (isUnregistered, isIncompatible, failureCount, retryAt) = (false, false, 0, .min) }
     }
 
     static let pollNanoseconds: Int64 = 5_000_000_000
@@ -118,30 +118,30 @@ package struct EverywhereMachine: Sendable {
     /// Bounds the loads that pile up while the data source hangs.
     static let runningMax = 8
     /// How long each instance waits for the one ranked before it to load. The loader may be failing only on that instance.
-    static let turnNanoseconds: Int64 = 10_000_000_000
+    static let leaderFallbackNanoseconds: Int64 = 10_000_000_000
 
     private let seed: UInt64
     private let refreshMilliseconds: UInt64
     /// The stamp of the newest value that this instance has, or zero if it has none.
-    package private(set) var held = Stamp.zero
-    /// The stamp of the value that readers see. It differs from ``held`` only while versions with different fields run together.
-    package private(set) var shown = Stamp.zero
-    /// The latest value of `held` for which readers see a complete value that is at least as new.
+    package private(set) var latestStamp = Stamp.zero
+    /// The stamp of the value that readers see. It differs from ``latestStamp`` only while versions with different fields run together.
+    package private(set) var visibleStamp = Stamp.zero
+    /// The latest value of `latestStamp` for which readers see a complete value that is at least as new.
     private var complete = Stamp.zero
     private var members: Members?
     /// The electable members in hash order. `ranked` omits the excluded ones.
     private var byHash: [PeerID] = [], ranked: [PeerID] = []
-    private var others: [PeerID: Other] = [:]  // Always accessed in the order of `members`.
+    private var others: [PeerID: MemberState] = [:]  // Always accessed in the order of `members`.
     private var searchEnds: Int64?
-    /// The numbers of the last load that started and the last one that succeeded. `goodStamp` is the stamp of the successful one.
-    private var begun: UInt64 = 0, good: UInt64 = 0
-    private var goodStamp = Stamp.zero
+    /// The numbers of the last load that started and the last one that succeeded. `lastLoadedStamp` is the stamp of the successful one.
+    private var lastStartedLoad: UInt64 = 0, lastSuccessfulLoad: UInt64 = 0
+    private var lastLoadedStamp = Stamp.zero
     /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
     /// After a failure, only reloads start a load before this time.
     private var loadAt = Int64.min
     /// The number of the load that reloads are waiting for, and the count of waiting reloads.
-    private var wanted: UInt64 = 0, reloads = 0
+    private var awaitedLoad: UInt64 = 0, reloads = 0
 
     /// - Parameter refreshMilliseconds: The age at which the value is refreshed.
     package init(name: String, refreshMilliseconds: UInt64) {
@@ -151,15 +151,15 @@ package struct EverywhereMachine: Sendable {
     // MARK: Members
 
     /// Updates the member list. This takes constant time if the digest is unchanged.
-    package mutating func follow(digest: UInt64, _ members: () -> Members) {
+    package mutating func updateMembers(digest: UInt64, _ members: () -> Members) {
         guard digest != self.members?.digest else { return }
         let new = members()
-        var updated: [PeerID: Other] = [:]
+        var updated: [PeerID: MemberState] = [:]
         for id in new.others {
-            updated[id] = others[id] ?? Other()
+            updated[id] = others[id] ?? MemberState()
             // A member may have fallen behind when a peer died or returned, and a deploy can add instances that know the value.
             updated[id]?.pollAt = .min
-            updated[id]?.forgive()
+            updated[id]?.readmit()
         }
         (others, self.members) = (updated, new)
         byHash = new.electable.map { ($0, rank($0)) }.sorted { $0.1 < $1.1 }.map(\.0)
@@ -171,14 +171,14 @@ package struct EverywhereMachine: Sendable {
     }
 
     /// Recomputes the ranking. Call this whenever a member is excluded or readmitted.
-    private mutating func elect() { ranked = byHash.filter { others[$0]?.isOut != true } }
+    private mutating func elect() { ranked = byHash.filter { others[$0]?.isExcluded != true } }
 
     /// The first participating member in hash order. Instances may briefly disagree about it, which only costs an extra load.
     package var leader: PeerID? { ranked.first }
 
     /// The membership digest to send with a comparison. A matching digest acknowledges this instance's stamp, so the digest is inverted
     /// until readers see that value.
-    package var digest: UInt64 { members.map { complete < held ? ~$0.digest : $0.digest } ?? 0 }
+    package var digest: UInt64 { members.map { complete < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
 
     // MARK: Steps
 
@@ -187,30 +187,30 @@ package struct EverywhereMachine: Sendable {
         guard let members else { return [] }
         let leader = leader, leads = leader == members.me, nanoseconds = now.nanoseconds
         // If only this instance cannot reach the leader, it polls the next member in the ranking instead.
-        let fallbackLeader = leads ? nil : ranked.first { others[$0]?.misses == 0 }
+        let fallbackLeader = leads ? nil : ranked.first { others[$0]?.failureCount == 0 }
         var effects: [Effect] = []
         if searchEnds == nil { searchEnds = nanoseconds &+ Self.searchNanoseconds }
         // An instance without a value asks one member at a time, because each would send the whole value.
-        var canSend = held > .zero || !members.others.contains { others[$0]?.isAsked == true }
+        var canSend = latestStamp > .zero || !members.others.contains { others[$0]?.hasRequestInFlight == true }
         // The instance that loaded the value compares with all members, even if it is not the leader.
-        let notifiesAll = leads || reloads > 0 || held == goodStamp
+        let notifiesAll = leads || reloads > 0 || latestStamp == lastLoadedStamp
         for id in members.others where canSend {
-            guard let other = others[id], !other.isAsked, !other.isOut, nanoseconds >= other.retryAt else { continue }
-            let shouldNotify = (notifiesAll || held == .zero) && other.has.map { $0 < held } ?? true
+            guard let other = others[id], !other.hasRequestInFlight, !other.isExcluded, nanoseconds >= other.retryAt else { continue }
+            let shouldNotify = (notifiesAll || latestStamp == .zero) && other.knownStamp.map { $0 < latestStamp } ?? true
             guard shouldNotify || (id == leader || id == fallbackLeader) && nanoseconds >= other.pollAt else { continue }
-            others[id]?.isAsked = true
+            others[id]?.hasRequestInFlight = true
             effects.append(.compare(id))
-            canSend = held > .zero
+            canSend = latestStamp > .zero
         }
         while let oldest = loads.first, nanoseconds &- oldest.began >= Self.loadNanoseconds {
             loads.removeFirst()
             loadAt = nanoseconds &+ Self.loadPauseNanoseconds
-            effects.append(.giveUp(number: oldest.number))
+            effects.append(.timeOut(number: oldest.number))
         }
         if let load = nextLoad(now) {
-            begun = load.number
+            lastStartedLoad = load.number
             loads.append(load)
-            effects.append(.load(number: begun))
+            effects.append(.load(number: lastStartedLoad))
         }
         return effects
     }
@@ -221,87 +221,87 @@ package struct EverywhereMachine: Sendable {
         guard loads.count < Self.runningMax, loads.allSatisfy({ $0.isRefresh || time &- $0.began >= Self.reloadDelayNanoseconds }) else {
             return nil
         }
-        if wanted > begun { return Load(number: begun + 1, began: time, isRefresh: false, replaces: nil) }
+        if awaitedLoad > lastStartedLoad { return Load(number: lastStartedLoad + 1, began: time, isRefresh: false, replaces: nil) }
         guard time >= loadAt else { return nil }
-        if loads.isEmpty, isDue(now) { return Load(number: begun + 1, began: time, isRefresh: true, replaces: nil) }
-        guard complete < held, !loads.contains(where: { $0.replaces == held }) else { return nil }
-        return Load(number: begun + 1, began: time, isRefresh: false, replaces: held)
+        if loads.isEmpty, isDue(now) { return Load(number: lastStartedLoad + 1, began: time, isRefresh: true, replaces: nil) }
+        guard complete < latestStamp, !loads.contains(where: { $0.replaces == latestStamp }) else { return nil }
+        return Load(number: lastStartedLoad + 1, began: time, isRefresh: false, replaces: latestStamp)
     }
 
     /// Whether this instance should load now. The leader loads first, and the others follow one at a time if no new value appears.
     private func isDue(_ now: Instant) -> Bool {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
-        let fallbackDelay = Int64(position) * Self.turnNanoseconds, dueAt = held.milliseconds + refreshMilliseconds
-        guard held == .zero else { return dueAt + UInt64(fallbackDelay / 1_000_000) <= now.clusterMilliseconds }
+        let fallbackDelay = Int64(position) * Self.leaderFallbackNanoseconds, dueAt = latestStamp.milliseconds + refreshMilliseconds
+        guard latestStamp == .zero else { return dueAt + UInt64(fallbackDelay / 1_000_000) <= now.clusterMilliseconds }
         return position == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- fallbackDelay >= searchEnds ?? .max
     }
 
     private func hasSearched(_ now: Int64) -> Bool {
-        now >= searchEnds ?? .max || members?.others.allSatisfy { others[$0]?.has != nil || others[$0]?.isOut == true } == true
+        now >= searchEnds ?? .max || members?.others.allSatisfy { others[$0]?.knownStamp != nil || others[$0]?.isExcluded == true } == true
     }
 
     /// Accepts a value, unless it is not newer than the current one, in which case this returns `false`.
     ///
-    /// Show the value to readers if ``shown`` equals its stamp afterwards.
+    /// Show the value to readers if ``visibleStamp`` equals its stamp afterwards.
     /// - Parameter isComplete: Whether the value was loaded with the same fields as this instance's type has.
     package mutating func take(_ stamp: Stamp, isComplete: Bool = true) -> Bool {
-        guard stamp > held else { return false }
-        held = stamp
-        if isComplete, stamp > shown { (shown, complete) = (stamp, stamp) }
+        guard stamp > latestStamp else { return false }
+        latestStamp = stamp
+        if isComplete, stamp > visibleStamp { (visibleStamp, complete) = (stamp, stamp) }
         return true
     }
 
     /// Call this after a failed load. Returns `true` if readers should see the incomplete value, because they never had a complete one.
     package mutating func fallBackToIncomplete() -> Bool {
-        guard complete == .zero, held > shown else { return false }
-        shown = held
+        guard complete == .zero, latestStamp > visibleStamp else { return false }
+        visibleStamp = latestStamp
         return true
     }
 
     /// Clears all stamps when the clock moves backwards, because they would beat newly loaded values for a long time. Readers keep their
     /// value until the next comparison.
-    package mutating func startOver() {
-        (held, goodStamp, searchEnds, others, members) = (.zero, .zero, nil, [:], nil)
+    package mutating func reset() {
+        (latestStamp, lastLoadedStamp, searchEnds, others, members) = (.zero, .zero, nil, [:], nil)
         // Running loads have stamps from the old clock, so they count as failed.
-        (loads, good, loadAt, shown, complete) = ([], 0, .min, .zero, .zero)
+        (loads, lastSuccessfulLoad, loadAt, visibleStamp, complete) = ([], 0, .min, .zero, .zero)
         (byHash, ranked) = ([], [])
     }
 
     // MARK: Comparing
 
     /// Handles a comparison request, which carries the sender's stamp and membership digest.
-    package mutating func asked(by other: PeerID, _ stamp: Stamp, digest: UInt64) -> Verdict {
-        guard let requester = others[other] else { return .stranger }
-        if requester.isOut {
-            others[other]?.forgive()
+    package mutating func handleComparison(by other: PeerID, _ stamp: Stamp, digest: UInt64) -> ComparisonResult {
+        guard let requester = others[other] else { return .unknownMember }
+        if requester.isExcluded {
+            others[other]?.readmit()
             elect()
         }
-        if stamp != held { return stamp < held ? .newer : .behind }
+        if stamp != latestStamp { return stamp < latestStamp ? .newer : .behind }
         let digestsMatch = digest == members?.digest
-        if digestsMatch { others[other]?.has = stamp }
-        return .same(agrees: digestsMatch && complete == held)
+        if digestsMatch { others[other]?.knownStamp = stamp }
+        return .same(agrees: digestsMatch && complete == latestStamp)
     }
 
-    package mutating func answered(by id: PeerID, _ response: Answer, now: Instant) {
+    package mutating func answered(by id: PeerID, _ response: Response, now: Instant) {
         guard var other = others[id] else { return }
-        other.isAsked = false
+        other.hasRequestInFlight = false
         other.pollAt = now.nanoseconds &+ Self.pollNanoseconds
-        let retryAt = now.nanoseconds &+ Self.retryNanoseconds, wasOut = other.isOut
-        if response != .none { other.misses = 0 }
+        let retryAt = now.nanoseconds &+ Self.retryNanoseconds, wasOut = other.isExcluded
+        if response != .none { other.failureCount = 0 }
         switch response {
-        case .has(let stamp): other.has = max(stamp, other.has ?? .zero)
-        case .heard: other.has = other.has ?? .zero
+        case .has(let stamp): other.knownStamp = max(stamp, other.knownStamp ?? .zero)
+        case .noNewerValue: other.knownStamp = other.knownStamp ?? .zero
         case .disagrees: other.retryAt = retryAt
-        case .unaware: other.isUnaware = true
+        case .notRegistered: other.isUnregistered = true
         case .incompatible: other.isIncompatible = true
-        case .stranger: (other.retryAt, other.pollAt) = (retryAt, .min)
+        case .unknownMember: (other.retryAt, other.pollAt) = (retryAt, .min)
         case .none:
-            let doublings = min(other.misses, isAwaited ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax)
+            let doublings = min(other.failureCount, isAwaited ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax)
             other.retryAt = now.nanoseconds &+ Self.retryNanoseconds << Int64(doublings)
-            (other.misses, other.pollAt) = (other.misses + 1, .min)
+            (other.failureCount, other.pollAt) = (other.failureCount + 1, .min)
         }
         others[id] = other
-        if other.isOut != wasOut { elect() }
+        if other.isExcluded != wasOut { elect() }
     }
 
     // MARK: Loading
@@ -317,11 +317,11 @@ package struct EverywhereMachine: Sendable {
         loadAt = .min
         guard let replaced = load.replaces else {
             loads.removeFirst(index)
-            (good, goodStamp) = (number, stamp)
+            (lastSuccessfulLoad, lastLoadedStamp) = (number, stamp)
             return .shared
         }
-        guard replaced > complete, stamp > shown else { return .obsolete }
-        (shown, complete) = (stamp, replaced)
+        guard replaced > complete, stamp > visibleStamp else { return .obsolete }
+        (visibleStamp, complete) = (stamp, replaced)
         return .local
     }
 
@@ -329,11 +329,11 @@ package struct EverywhereMachine: Sendable {
     /// - Returns: The load's number. Reloads that arrive before that load has started share it.
     package mutating func reload() -> UInt64 {
         reloads += 1
-        wanted = begun + 1
+        awaitedLoad = lastStartedLoad + 1
         // An excluded instance may have registered the value or changed its version since it was last contacted.
-        for id in members?.others ?? [] { others[id]?.forgive() }
+        for id in members?.others ?? [] { others[id]?.readmit() }
         elect()
-        return wanted
+        return awaitedLoad
     }
 
     /// The numbers of the loads whose results are still needed, in ascending order.
@@ -344,9 +344,9 @@ package struct EverywhereMachine: Sendable {
     package mutating func endReload() { reloads -= 1 }
 
     /// Whether this load or a later one has produced a value. Returns `nil` if the load has not finished.
-    package func hasBrought(_ number: UInt64) -> Bool? {
-        if good >= number { return true }
-        return number > begun || loads.contains { $0.number == number } ? nil : false
+    package func hasSucceeded(_ number: UInt64) -> Bool? {
+        if lastSuccessfulLoad >= number { return true }
+        return number > lastStartedLoad || loads.contains { $0.number == number } ? nil : false
     }
 
     /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).
@@ -354,12 +354,13 @@ package struct EverywhereMachine: Sendable {
     /// This includes instances that joined during the load. A peer that gave one of them an older value knew it as a member, so that peer's
     /// membership digest matches ours only once we know the new instance too.
     package func isEverywhere(_ number: UInt64) -> Bool {
-        good >= number && complete >= goodStamp && others.values.allSatisfy { $0.isOut || $0.has.map { $0 >= goodStamp } ?? false }
+        lastSuccessfulLoad >= number && complete >= lastLoadedStamp
+            && others.values.allSatisfy { $0.isExcluded || $0.knownStamp.map { $0 >= lastLoadedStamp } ?? false }
     }
 
     package var hasIncompatible: Bool { others.values.contains(where: \.isIncompatible) }
 
     /// Whether a value from another instance has replaced the last one loaded here. Because of clock skew, that value may have been loaded
     /// earlier. The next load here will win.
-    package var isOvertaken: Bool { held != goodStamp }
+    package var isSuperseded: Bool { latestStamp != lastLoadedStamp }
 }

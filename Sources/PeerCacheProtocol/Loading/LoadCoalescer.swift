@@ -28,18 +28,19 @@ package typealias WaiterID = UInt64
 /// the next if that waiter leaves. After half of the load timeout, it is also lent to a second waiter.
 package struct LoadCoalescer: Sendable {
     package enum Input: Sendable {
-        /// A read missed. `lease` is a new stamp that is used if a load starts, and `guard` is the key's latest known stamp. If `isKept` is
+        /// A read missed. `lease` is a new stamp that is used if a load starts, and `guard` is the key's latest known stamp. If `continuesWithoutWaiters` is
         /// true, the load continues without waiters. `canLoad` is true if the waiter has its own loader.
-        case miss(LoadKey, waiter: WaiterID, lease: Stamp, guard: Stamp, isKept: Bool = false, canLoad: Bool = false)
+        case miss(
+            LoadKey, waiter: WaiterID, lease: Stamp, latestKnownStamp: Stamp, continuesWithoutWaiters: Bool = false, canLoad: Bool = false)
         /// A cached value should be reloaded in the background. If a joinable load is running, it is kept alive without waiters instead.
         /// The input is ignored for a while after a refresh of the key has failed.
-        case refresh(LoadKey, lease: Stamp, guard: Stamp)
+        case refresh(LoadKey, lease: Stamp, latestKnownStamp: Stamp)
         /// The load found no cached value and must query the data source. If `hasLoader` is true, a loader does that if no waiter can.
-        case wanted(lease: Stamp, hasLoader: Bool)
+        case needsDataSource(lease: Stamp, hasLoader: Bool)
         /// The leaseholder has delivered its result. If `waiter` is given, it waits for the load to finish.
         case delivered(by: WaiterID, waiter: WaiterID?)
-        /// The loader finished. This may be reported repeatedly, or after the timeout. `isVoid` is true if the result was not stored.
-        case finished(lease: Stamp, hasFailed: Bool = false, isVoid: Bool = false)
+        /// The loader finished. This may be reported repeatedly, or after the timeout. `isDiscarded` is true if the result was not stored.
+        case finished(lease: Stamp, hasFailed: Bool = false, isDiscarded: Bool = false)
         /// The waiter, which may hold the lease, was cancelled, disconnected or served in another way.
         case abandoned(waiter: WaiterID)
         case tick
@@ -50,7 +51,7 @@ package struct LoadCoalescer: Sendable {
         /// Lend the lease to this waiter, which stops waiting and queries the data source itself.
         case lend(WaiterID, lease: Stamp)
         /// None of the remaining waiters can query the data source.
-        case nobodyLoads(lease: Stamp)
+        case noWaiterCanLoad(lease: Stamp)
         /// Give these waiters the result of the load.
         case resume([WaiterID], lease: Stamp)
         /// The load timed out. Fail these waiters and cancel the loader.
@@ -58,14 +59,14 @@ package struct LoadCoalescer: Sendable {
         /// The load has no waiters left.
         case cancelLoader(lease: Stamp)
         /// Reject the waiter, because too many loads are running or this load has too many waiters.
-        case refuse(WaiterID)
+        case reject(WaiterID)
     }
 
     /// The state of a key's load.
     package enum Progress: Hashable, Sendable {
         /// No joinable load is running.
         case none
-        /// The last attempt to reload the cached value failed, and the key is backing off (see ``LoadPauses``).
+        /// The last attempt to reload the cached value failed, and the key is backing off (see ``LoadBackoff``).
         case paused
         /// A load has been running for this long.
         case running(Duration)
@@ -75,26 +76,28 @@ package struct LoadCoalescer: Sendable {
         let key: LoadKey
         let start: Instant
         /// Whether the load continues without waiters.
-        var isKept = false
+        var continuesWithoutWaiters = false
         /// This is a set because thousands of waiters may be cancelled at once. IDs increase, so sorting restores the arrival order.
         var waiters: Set<WaiterID>
-        /// The waiters that can load, in arrival order, starting at `nextAble`. The array may still contain waiters that have left.
-        var able: [WaiterID] = []
-        var nextAble = 0
+        /// The waiters that can load, in arrival order, starting at `nextLoadingWaiter`. The array may still contain waiters that have left.
+        var loadingWaiters: [WaiterID] = []
+        var nextLoadingWaiter = 0
         var lending: Lending?
 
         mutating func append(_ waiter: WaiterID, canLoad: Bool) {
             waiters.insert(waiter)
             guard canLoad else { return }
-            if able.count > 2 * waiters.count + 16 { (able, nextAble) = (able[nextAble...].filter(waiters.contains), 0) }
-            able.append(waiter)
+            if loadingWaiters.count > 2 * waiters.count + 16 {
+                (loadingWaiters, nextLoadingWaiter) = (loadingWaiters[nextLoadingWaiter...].filter(waiters.contains), 0)
+            }
+            loadingWaiters.append(waiter)
         }
 
         /// Removes and returns the next waiter that can load.
-        mutating func takeAble() -> WaiterID? {
-            while nextAble < able.count {
-                nextAble += 1
-                if let waiter = waiters.remove(able[nextAble - 1]) { return waiter }
+        mutating func takeLoadingWaiter() -> WaiterID? {
+            while nextLoadingWaiter < loadingWaiters.count {
+                nextLoadingWaiter += 1
+                if let waiter = waiters.remove(loadingWaiters[nextLoadingWaiter - 1]) { return waiter }
             }
             return nil
         }
@@ -105,15 +108,15 @@ package struct LoadCoalescer: Sendable {
         /// Whether a loader takes over if no waiter delivers a result.
         let hasLoader: Bool
         /// The time from which a second waiter may get the lease, or `nil` once that has happened.
-        var second: Instant?
-        var holders: Set<WaiterID> = []
+        var secondLeaseAt: Instant?
+        var leaseholders: Set<WaiterID> = []
     }
 
     /// The lease of each key's joinable load.
     private var newest: [LoadKey: Stamp] = [:]
     private var loads: [Stamp: Load] = [:]
     private var leases: [WaiterID: Stamp] = [:]
-    private var pauses = LoadPauses()
+    private var pauses = LoadBackoff()
     private let timeout: Duration
     private let loadsMax: Int
     private let waitersMax: Int
@@ -132,7 +135,7 @@ package struct LoadCoalescer: Sendable {
     package var count: Int { loads.count }
 
     /// - Parameter stamp: The key's latest known stamp.
-    package func progress(of key: LoadKey, guard stamp: Stamp, now: Instant) -> Progress {
+    package func progress(of key: LoadKey, latestKnownStamp stamp: Stamp, now: Instant) -> Progress {
         if let lease = newest[key], lease > stamp, let load = loads[lease] { return .running(now - load.start) }
         return pauses.isPaused(key.hash, at: now) ? .paused : .none
     }
@@ -140,12 +143,12 @@ package struct LoadCoalescer: Sendable {
     /// Whether one of the load's waiters can query the data source itself.
     package func canLend(_ lease: Stamp) -> Bool {
         guard let load = loads[lease] else { return false }
-        return load.able[load.nextAble...].contains(where: load.waiters.contains)
+        return load.loadingWaiters[load.nextLoadingWaiter...].contains(where: load.waiters.contains)
     }
 
     /// Returns the lease that is lent to this waiter, or `nil` if no load is waiting for its result.
     package func lease(of leaseholder: WaiterID) -> Stamp? {
-        leases[leaseholder].flatMap { loads[$0]?.lending?.holders.contains(leaseholder) == true ? $0 : nil }
+        leases[leaseholder].flatMap { loads[$0]?.lending?.leaseholders.contains(leaseholder) == true ? $0 : nil }
     }
 
     /// - Complexity: O(1), except that `.tick` is O(loads) and resuming n waiters is O(n log n).
@@ -153,24 +156,25 @@ package struct LoadCoalescer: Sendable {
         switch input {
         case .miss(let key, let waiter, let lease, let latestKnownStamp, let outlivesWaiters, let canLoad):
             miss(key, waiter, lease, latestKnownStamp, canLoad: canLoad, now, &effects)
-            if outlivesWaiters, let running = leases[waiter] { loads[running]?.isKept = true }
+            if outlivesWaiters, let running = leases[waiter] { loads[running]?.continuesWithoutWaiters = true }
         case .refresh(let key, let lease, let latestKnownStamp):
-            switch progress(of: key, guard: latestKnownStamp, now: now) {
-            case .running: if let running = newest[key] { loads[running]?.isKept = true }
-            case .none where loads.count < loadsMax: start(lease, Load(key: key, start: now, isKept: true, waiters: []), &effects)
+            switch progress(of: key, latestKnownStamp: latestKnownStamp, now: now) {
+            case .running: if let running = newest[key] { loads[running]?.continuesWithoutWaiters = true }
+            case .none where loads.count < loadsMax:
+                start(lease, Load(key: key, start: now, continuesWithoutWaiters: true, waiters: []), &effects)
             case .none, .paused: break
             }
-        case .wanted(let lease, let hasLoader):
+        case .needsDataSource(let lease, let hasLoader):
             // The load may have timed out in the meantime.
-            guard loads[lease] != nil else { return effects.append(.nobodyLoads(lease: lease)) }
-            loads[lease]?.lending = Lending(hasLoader: hasLoader, second: now + timeout / 2)
+            guard loads[lease] != nil else { return effects.append(.noWaiterCanLoad(lease: lease)) }
+            loads[lease]?.lending = Lending(hasLoader: hasLoader, secondLeaseAt: now + timeout / 2)
             lend(lease, &effects)
         case .delivered(let leaseholder, let waiter):
             guard let lease = lease(of: leaseholder) else { return }
-            for leaseholder in loads[lease]?.lending?.holders ?? [] { leases[leaseholder] = nil }
+            for leaseholder in loads[lease]?.lending?.leaseholders ?? [] { leases[leaseholder] = nil }
             loads[lease]?.lending = nil
             // The delivered value must be stored even if there are no waiters.
-            loads[lease]?.isKept = true
+            loads[lease]?.continuesWithoutWaiters = true
             if let waiter { join(lease, waiter, canLoad: false) }
         case .finished(let lease, let hasFailed, let isDiscarded):
             // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
@@ -178,15 +182,16 @@ package struct LoadCoalescer: Sendable {
             // A refresh that stored nothing counts as a failure, because the next read would otherwise start it again.
             if !hasFailed, !(isDiscarded && load.waiters.isEmpty) {
                 pauses.succeeded(load.key.hash)
-            } else if load.isKept {
+            } else if load.continuesWithoutWaiters {
                 pauses.failed(load.key.hash, at: now)
             }
             effects.append(.resume(load.waiters.sorted(), lease: lease))
         case .abandoned(let waiter):
             guard let lease = leases.removeValue(forKey: waiter) else { return }
             loads[lease]?.waiters.remove(waiter)
-            let wasLeaseholder = loads[lease]?.lending?.holders.remove(waiter) != nil
-            guard let load = loads[lease], load.waiters.isEmpty, load.lending?.holders.isEmpty ?? true, !load.isKept else {
+            let wasLeaseholder = loads[lease]?.lending?.leaseholders.remove(waiter) != nil
+            guard let load = loads[lease], load.waiters.isEmpty, load.lending?.leaseholders.isEmpty ?? true, !load.continuesWithoutWaiters
+            else {
                 if wasLeaseholder { lend(lease, &effects) }
                 return
             }
@@ -198,7 +203,7 @@ package struct LoadCoalescer: Sendable {
             for lease in loads.filter({ $0.value.lending != nil || $0.value.start + timeout <= now }).keys.sorted() {
                 lendSecond(lease, now, &effects)
                 guard let start = loads[lease]?.start, start + timeout <= now, let load = remove(lease) else { continue }
-                if load.isKept { pauses.failed(load.key.hash, at: now) }
+                if load.continuesWithoutWaiters { pauses.failed(load.key.hash, at: now) }
                 effects.append(.timeOut(load.waiters.sorted(), load.key, lease: lease))
             }
         }
@@ -209,12 +214,12 @@ package struct LoadCoalescer: Sendable {
         _ effects: inout [Effect]
     ) {
         if let running = newest[key], running > latestKnownStamp, let waiting = loads[running]?.waiters.count {
-            guard waiting < waitersMax else { return effects.append(.refuse(waiter)) }
+            guard waiting < waitersMax else { return effects.append(.reject(waiter)) }
             join(running, waiter, canLoad: canLoad)
             if canLoad { lendSecond(running, now, &effects) }
             return
         }
-        guard loads.count < loadsMax else { return effects.append(.refuse(waiter)) }
+        guard loads.count < loadsMax else { return effects.append(.reject(waiter)) }
         start(lease, Load(key: key, start: now, waiters: []), &effects)
         join(lease, waiter, canLoad: canLoad)
     }
@@ -226,22 +231,24 @@ package struct LoadCoalescer: Sendable {
 
     /// Lends the lease to the next waiter that can load. Lending ends if there is no such waiter and no leaseholder is left.
     private mutating func lend(_ lease: Stamp, _ effects: inout [Effect]) {
-        if let waiter = loads[lease]?.takeAble() {
-            loads[lease]?.lending?.holders.insert(waiter)
+        if let waiter = loads[lease]?.takeLoadingWaiter() {
+            loads[lease]?.lending?.leaseholders.insert(waiter)
             return effects.append(.lend(waiter, lease: lease))
         }
-        guard let load = loads[lease], let lending = load.lending, lending.holders.isEmpty else { return }
+        guard let load = loads[lease], let lending = load.lending, lending.leaseholders.isEmpty else { return }
         loads[lease]?.lending = nil
         // Without a loader this load cannot succeed, so later callers must start a new one.
         if !lending.hasLoader, newest[load.key] == lease { newest[load.key] = nil }
-        effects.append(.nobodyLoads(lease: lease))
+        effects.append(.noWaiterCanLoad(lease: lease))
     }
 
     /// Lends the lease to a second waiter if the first is slow.
     private mutating func lendSecond(_ lease: Stamp, _ now: Instant, _ effects: inout [Effect]) {
-        guard let second = loads[lease]?.lending?.second, second <= now, let waiter = loads[lease]?.takeAble() else { return }
-        loads[lease]?.lending?.second = nil
-        loads[lease]?.lending?.holders.insert(waiter)
+        guard let second = loads[lease]?.lending?.secondLeaseAt, second <= now, let waiter = loads[lease]?.takeLoadingWaiter() else {
+            return
+        }
+        loads[lease]?.lending?.secondLeaseAt = nil
+        loads[lease]?.lending?.leaseholders.insert(waiter)
         effects.append(.lend(waiter, lease: lease))
     }
 
@@ -255,14 +262,14 @@ package struct LoadCoalescer: Sendable {
         guard let load = loads.removeValue(forKey: lease) else { return nil }
         if newest[load.key] == lease { newest[load.key] = nil }
         for waiter in load.waiters { leases[waiter] = nil }
-        for leaseholder in load.lending?.holders ?? [] { leases[leaseholder] = nil }
+        for leaseholder in load.lending?.leaseholders ?? [] { leases[leaseholder] = nil }
         return load
     }
 }
 
 /// Tracks the backoff of keys whose reload failed. During a pause, the key is not reloaded and readers get the cached value. The number of
 /// keys is bounded, and a key that does not fit is reloaded on every read.
-package struct LoadPauses: Sendable {
+package struct LoadBackoff: Sendable {
     private struct Pause {
         var end: Instant
         var length: Duration
@@ -271,18 +278,18 @@ package struct LoadPauses: Sendable {
     /// The length of the first pause. Each further failure doubles it, up to ``longest``.
     package static let first = Duration.seconds(1), longest = Duration.seconds(30)
     /// The length of a generation. A failure is kept for one to two generations, which outlasts the longest pause, so backoff can grow.
-    private static let turn = Duration.seconds(60)
+    private static let generationLength = Duration.seconds(60)
     /// The maximum number of keys per generation.
     package static let countMax = 32_768
 
     /// The pauses by key hash, so colliding keys share a pause. Dropping a whole generation avoids a scan for expired pauses.
-    private var recent: [UInt64: Pause] = [:], former: [UInt64: Pause] = [:]
-    private var turned = Instant.zero
+    private var recent: [UInt64: Pause] = [:], previous: [UInt64: Pause] = [:]
+    private var rotatedAt = Instant.zero
 
-    package func isPaused(_ key: UInt64, at now: Instant) -> Bool { (recent[key] ?? former[key]).map { now < $0.end } ?? false }
+    package func isPaused(_ key: UInt64, at now: Instant) -> Bool { (recent[key] ?? previous[key]).map { now < $0.end } ?? false }
 
     package mutating func failed(_ key: UInt64, at now: Instant) {
-        let last = recent[key] ?? former[key]
+        let last = recent[key] ?? previous[key]
         guard recent.count < Self.countMax || recent[key] != nil else { return }
         let length = last.map { min($0.length * 2, Self.longest) } ?? Self.first
         recent[key] = Pause(end: now + length, length: length)
@@ -290,11 +297,11 @@ package struct LoadPauses: Sendable {
 
     package mutating func succeeded(_ key: UInt64) {
         if !recent.isEmpty { recent[key] = nil }
-        if !former.isEmpty { former[key] = nil }
+        if !previous.isEmpty { previous[key] = nil }
     }
 
     package mutating func tick(at now: Instant) {
-        guard now - turned >= Self.turn else { return }
-        (former, recent, turned) = (recent, [:], now)
+        guard now - rotatedAt >= Self.generationLength else { return }
+        (previous, recent, rotatedAt) = (recent, [:], now)
     }
 }

@@ -8,19 +8,19 @@ package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
         /// - Parameters:
         ///   - loads: Whether the caller can load the value itself.
-        ///   - isPatient: Whether the read throws if no peer answers. It then waits for a successor as long as a write does.
-        case read(loads: Bool, isPatient: Bool = false)
+        ///   - waitsForOwner: Whether the read throws if no peer answers. It then waits for a successor as long as a write does.
+        case read(loads: Bool, waitsForOwner: Bool = false)
         /// A write is sent again if its outcome is unknown.
         case write
         /// An update is not sent again if its outcome is unknown, because it could take effect twice.
-        case change
+        case update
     }
 
     package enum Step: Hashable, Sendable {
         /// Send the request to the key's owner, which may be this peer.
         case ask(PeerID)
         /// Read from the replicas, because the owner is not responding.
-        case askCopies(of: PeerID)
+        case askReplicas(of: PeerID)
         /// Wait for a new placement, or for a connection to the given peer.
         case wait(for: PeerID?, nanoseconds: Int64)
         /// End a read with this peer's loader, if it has one.
@@ -35,24 +35,24 @@ package struct CallerOperation: Sendable {
         /// This peer owns the key but is not authoritative, and waiting for that to change is not worthwhile.
         case notAuthoritative
         /// No response arrived. `mayHaveWritten` is true if the request could have changed the key.
-        case unanswered(Silence, mayHaveWritten: Bool = false)
+        case unanswered(TransportFailure, mayHaveWritten: Bool = false)
         /// By the owner's clock, the request arrived after its deadline. The response has corrected this peer's clock.
         case tooLate
         /// Another write changed the key between an update's read and its write.
-        case overtaken
+        case conflict
         /// No replica has the key. `isReached` is true if there was a connection to the owner recently.
-        case heldNowhere(isReached: Bool)
-        /// A wait has ended. `hasCome` is false if it timed out.
-        case waited(hasCome: Bool)
+        case missedAtReplicas(isReached: Bool)
+        /// A wait has ended. `wasSignalled` is false if it timed out.
+        case waited(wasSignalled: Bool)
     }
 
-    package enum Silence: Hashable, Sendable {
+    package enum TransportFailure: Hashable, Sendable {
         /// There was no connection, so nothing was sent.
         case unreachable
         /// The connection closed before the response arrived.
         case closed
         /// The request timed out.
-        case silent
+        case timedOut
     }
 
     private static let millisecond: Int64 = 1_000_000
@@ -70,7 +70,7 @@ package struct CallerOperation: Sendable {
     private var asked: PeerID?
     /// The step that follows if the current wait times out. If it is `nil`, the owner is asked again.
     private var stepAfterTimeout: Step?
-    private var silence = Silence.unreachable
+    private var silence = TransportFailure.unreachable
     private var hasAskedAgain = false, hasWaited = false, wasTooLate = false
     private var unansweredWrites = 0
 
@@ -98,7 +98,7 @@ package struct CallerOperation: Sendable {
             // The first retries are quick, because a takeover usually fetches the slot within one round trip.
             let backoff = min(max((now - startedAt) / 4, (isAgreed ? 2 : 20) * Self.millisecond), 50 * Self.millisecond)
             return wait(for: nil, backoff, now)
-        case .overtaken: return hasTime ? ask(owner) : giveUp
+        case .conflict: return hasTime ? ask(owner) : giveUp
         case .tooLate:
             defer { wasTooLate = true }
             return wasTooLate || !hasTime ? .fail : ask(owner)
@@ -106,20 +106,20 @@ package struct CallerOperation: Sendable {
             self.silence = failure
             guard let asked else { return giveUp }
             if case .read = kind {
-                if failure == .silent || hasAskedAgain || !hasTime { return .askCopies(of: asked) }
+                if failure == .timedOut || hasAskedAgain || !hasTime { return .askReplicas(of: asked) }
                 hasAskedAgain = true
                 // There may be a new connection already.
-                return wait(for: asked, 0, now, otherwise: .askCopies(of: asked))
+                return wait(for: asked, 0, now, otherwise: .askReplicas(of: asked))
             }
             if mayHaveWritten { unansweredWrites += 1 }
-            guard hasTime, unansweredWrites < (kind == .change ? 1 : Self.maxUnanswered) else { return .fail }
-            return wait(for: failure == .silent ? nil : asked, .max, now, otherwise: .fail)
-        case .heldNowhere(let isReached):
+            guard hasTime, unansweredWrites < (kind == .update ? 1 : Self.maxUnanswered) else { return .fail }
+            return wait(for: failure == .timedOut ? nil : asked, .max, now, otherwise: .fail)
+        case .missedAtReplicas(let isReached):
             guard isReached, !hasWaited, hasTime else { return .load }
             hasWaited = true
             // The owner has just joined and is about to connect, or has just crashed and is about to be replaced.
-            let waitsForSuccessor = kind == .read(loads: false, isPatient: true)
-            if silence != .silent { return wait(for: asked, waitsForSuccessor ? .max : Self.typicalFailover, now) }
+            let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
+            if silence != .timedOut { return wait(for: asked, waitsForSuccessor ? .max : Self.typicalFailover, now) }
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)
         }
     }

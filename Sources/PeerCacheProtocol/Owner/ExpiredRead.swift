@@ -3,7 +3,7 @@ package import PeerCacheCore
 /// Decides what the owner does with a read when it has only an expired value for the key.
 package enum ExpiredRead: Hashable, Sendable {
     /// Respond with the expired value.
-    case answer
+    case serveStale
     /// Wait for the load, and respond with the expired value if it fails or exceeds this timeout. `nil` means no timeout.
     case wait(Duration?)
 
@@ -14,23 +14,23 @@ package enum ExpiredRead: Hashable, Sendable {
         let time: Duration
         switch progress {
         case .paused:
-            self = .answer
+            self = .serveStale
             return
         case .none: time = .zero
         case .running(let running): time = running
         }
-        self = softTimeout.map { $0 > time ? .wait($0 - time) : .answer } ?? .wait(nil)
+        self = softTimeout.map { $0 > time ? .wait($0 - time) : .serveStale } ?? .wait(nil)
     }
 }
 
 /// The point in a value's lifetime after which a read also triggers a background refresh.
 package struct RefreshPoint: Hashable, Sendable {
     /// The fraction of the time to live, in units of 1/65,536.
-    private let share: UInt64
+    private let fraction: UInt64
     private static let whole: UInt64 = 1 << 16
 
     /// - Parameter share: The fraction of the time to live. It is clamped to the range from 0 to 1.
-    package init(_ share: Double) { self.share = UInt64(max(0, min(share, 1)) * Double(Self.whole)) }
+    package init(_ share: Double) { self.fraction = UInt64(max(0, min(share, 1)) * Double(Self.whole)) }
 
     /// Whether a value is due for a refresh. The key and stamp add a jitter of up to half of the lifetime that remains after the configured
     /// point, so that values which were loaded together are not refreshed together.
@@ -40,7 +40,7 @@ package struct RefreshPoint: Hashable, Sendable {
         let age = nowMilliseconds > stamp.milliseconds ? nowMilliseconds - stamp.milliseconds : 0
         let lifetime = Double(age) + Double(left)
         var random = SplitMix64(seed: hash ^ stamp.clock)
-        let later = (Self.whole - min(share, Self.whole)) / 2 * (random.next() >> 48) / Self.whole
-        return Double(age) * Double(Self.whole) >= lifetime * Double(share + later)
+        let later = (Self.whole - min(fraction, Self.whole)) / 2 * (random.next() >> 48) / Self.whole
+        return Double(age) * Double(Self.whole) >= lifetime * Double(fraction + later)
     }
 }

@@ -9,32 +9,32 @@ package struct OwnerWrite: Sendable {
         case refuse
         /// The write is stored. Send it to the replicas, and respond when this many of them have acknowledged it. If they do not and
         /// `isRequired` is true, the outcome is indeterminate.
-        case copy(confirmations: Int, isRequired: Bool)
+        case replicate(confirmations: Int, isRequired: Bool)
         /// The stored entry is newer, or has a higher source version.
         case superseded
         /// The caller has already given up, so the write was not stored.
         case tooLate
         /// Another write changed the key between an update's read and its write, so the update was not stored.
-        case overtaken
+        case conflict
     }
 
     private let ackedBy: Int
-    private let isCallerHere: Bool
-    private let seen: Stamp?
+    private let isCallerLocal: Bool
+    private let expectedStamp: Stamp?
     private let written: Stamp?
     /// The reason why ``stamp(above:mint:isServing:)`` returned no stamp.
     private var rejection = Step.tooLate
 
     /// - Parameters:
     ///   - ackedBy: The number of peers that must have the write, including the owner.
-    ///   - isCallerHere: Whether the caller is in the owner's process.
-    ///   - seen: For an update, the key's latest known stamp when the caller read it.
-    package init(ackedBy: Int, isCallerHere: Bool, seen: Stamp? = nil) {
-        (self.ackedBy, self.isCallerHere, self.seen, written) = (ackedBy, isCallerHere, seen, nil)
+    ///   - isCallerLocal: Whether the caller is in the owner's process.
+    ///   - expectedStamp: For an update, the key's latest known stamp when the caller read it.
+    package init(ackedBy: Int, isCallerLocal: Bool, expectedStamp: Stamp? = nil) {
+        (self.ackedBy, self.isCallerLocal, self.expectedStamp, written) = (ackedBy, isCallerLocal, expectedStamp, nil)
     }
 
     /// Creates a removal of the entries that are older than a write which a crashed owner had acknowledged.
-    package init(removingOlderThan written: Stamp) { (ackedBy, isCallerHere, seen, self.written) = (1, false, nil, written) }
+    package init(removingOlderThan written: Stamp) { (ackedBy, isCallerLocal, expectedStamp, self.written) = (1, false, nil, written) }
 
     /// Returns the write's stamp, or `nil` if it must not be stored. Call this under the same store lock that stores the write.
     ///
@@ -45,8 +45,8 @@ package struct OwnerWrite: Sendable {
         if let written {
             // A replica may have the write, so the removal is stamped just below it.
             if known < written.predecessor { stamp = written.predecessor } else { rejection = .superseded }
-        } else if let seen, seen != known {
-            rejection = .overtaken
+        } else if let expectedStamp, expectedStamp != known {
+            rejection = .conflict
         } else {
             stamp = mint(known)
         }
@@ -65,14 +65,14 @@ package struct OwnerWrite: Sendable {
     /// - Parameter others: The number of replicas other than the owner.
     package func next(after result: WriteResult, others: Int) -> Step {
         switch result {
-        case .refused: return rejection
-        case .notHolder: return .refuse
+        case .aborted: return rejection
+        case .notReplica: return .refuse
         case .superseded: return .superseded
-        case .stored, .forgotten:
+        case .stored, .discarded:
             let required = min(ackedBy - 1, others)
-            if required > 0 { return .copy(confirmations: required, isRequired: true) }
+            if required > 0 { return .replicate(confirmations: required, isRequired: true) }
             // A local caller waits for one replica, because a crash would lose both the write and the caller's journal.
-            return .copy(confirmations: isCallerHere ? min(1, others) : 0, isRequired: false)
+            return .replicate(confirmations: isCallerLocal ? min(1, others) : 0, isRequired: false)
         }
     }
 }

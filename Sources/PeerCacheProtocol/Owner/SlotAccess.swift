@@ -18,8 +18,8 @@ package struct SlotAccess: Sendable {
     package var isServing: Bool { availability == .owner && holdsLease }
 
     /// Whether the copy is in sync, at the owner or at a replica.
-    /// - Parameter isHolder: Whether the placement makes this peer a replica of the slot for the key's cache.
-    package func isReadable(isHolder: Bool) -> Bool { isHolder && availability != .unavailable && holdsLease }
+    /// - Parameter isReplica: Whether the placement makes this peer a replica of the slot for the key's cache.
+    package func isReadable(isReplica: Bool) -> Bool { isReplica && availability != .unavailable && holdsLease }
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
     package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .takingOver }

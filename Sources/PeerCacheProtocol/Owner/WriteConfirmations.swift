@@ -48,9 +48,9 @@ extension ResponseStatus {
             switch result {
             case .stored: .ok
             case .superseded: .superseded
-            case .forgotten: .forgotten
-            case .notHolder: .notHolder
-            case .refused: .tooLate
+            case .discarded: .forgotten
+            case .notReplica: .notHolder
+            case .aborted: .tooLate
             }
     }
 }

@@ -15,49 +15,49 @@ package struct QuorumRead: Sendable {
         case wait
         case hit(Stamp, valueFrom: Int)
         /// The key has no value. `guard` is the highest stamp that was reported.
-        case miss(guard: Stamp)
+        case miss(latestKnownStamp: Stamp)
         /// Too few voters responded, so the result is unknown.
         case noQuorum
     }
 
     /// A voter's response about the key.
-    package struct Answer: Hashable, Sendable {
+    package struct Response: Hashable, Sendable {
         /// The entry's stamp, or the bucket's eviction watermark if the voter has no entry.
-        package var guardStamp: Stamp
-        package var isHeld: Bool
+        package var latestKnownStamp: Stamp
+        package var hasEntry: Bool
         package var isTombstone: Bool
         /// Whether the response included the value.
         package var hasValue: Bool
         /// The entry's ``SourceVersion``, or zero if the cache has no source versions.
         package var version: UInt64
 
-        package init(guardStamp: Stamp, isHeld: Bool, isTombstone: Bool = false, hasValue: Bool = false, version: UInt64 = 0) {
-            (self.guardStamp, self.isHeld) = (guardStamp, isHeld)
+        package init(latestKnownStamp: Stamp, hasEntry: Bool, isTombstone: Bool = false, hasValue: Bool = false, version: UInt64 = 0) {
+            (self.latestKnownStamp, self.hasEntry) = (latestKnownStamp, hasEntry)
             (self.isTombstone, self.hasValue, self.version) = (isTombstone, hasValue, version)
         }
 
         /// Compares two entries by source version, and then by stamp.
-        func isOlder(than other: Answer) -> Bool {
-            version != other.version ? version < other.version : guardStamp < other.guardStamp
+        func isOlder(than other: Response) -> Bool {
+            version != other.version ? version < other.version : latestKnownStamp < other.latestKnownStamp
         }
 
         /// Whether this voter cannot have dropped an entry that is newer than `newest`.
-        func isNotNewer(than newest: Answer) -> Bool { isHeld || guardStamp <= newest.guardStamp }
+        func isNotNewer(than newest: Response) -> Bool { hasEntry || latestKnownStamp <= newest.latestKnownStamp }
 
         /// Whether this voter neither has nor would accept an entry older than `newest`. A watermark cannot reject older source versions.
-        func isNotOlder(than newest: Answer) -> Bool {
-            isHeld ? !isOlder(than: newest) : newest.version == 0 && guardStamp >= newest.guardStamp
+        func isNotOlder(than newest: Response) -> Bool {
+            hasEntry ? !isOlder(than: newest) : newest.version == 0 && latestKnownStamp >= newest.latestKnownStamp
         }
 
-        func isSame(as other: Answer) -> Bool { isHeld && guardStamp == other.guardStamp && version == other.version }
+        func isSame(as other: Response) -> Bool { hasEntry && latestKnownStamp == other.latestKnownStamp && version == other.version }
     }
 
     /// The ``SourceVersion`` of the value that ``Step/write(_:to:)`` sends.
     package private(set) var version: UInt64 = 0
 
     private enum Voter: Sendable, Equatable {
-        case unasked, asked, silent
-        case answered(Answer)
+        case unasked, asked, failed
+        case answered(Response)
     }
 
     private let scheme: QuorumScheme
@@ -81,7 +81,7 @@ package struct QuorumRead: Sendable {
         writes = Array(repeating: .none, count: max(0, voters))
     }
 
-    package mutating func answered(_ voter: Int, _ response: Answer) {
+    package mutating func answered(_ voter: Int, _ response: Response) {
         guard voters.indices.contains(voter) else { return }
         if asking == voter { asking = nil }
         voters[voter] = .answered(response)
@@ -93,7 +93,7 @@ package struct QuorumRead: Sendable {
         if asking == voter { asking = nil }
         if case .sent = writes[voter] { writes[voter] = .failed }
         if case .answered = voters[voter] { return }  // Its earlier response is still valid.
-        voters[voter] = .silent
+        voters[voter] = .failed
     }
 
     /// Records that a voter has stored the value or a newer entry. Without source versions, a watermark at or above the stamp counts too.
@@ -101,25 +101,25 @@ package struct QuorumRead: Sendable {
         guard voters.indices.contains(voter) else { return }
         guard case .sent(let version) = writes[voter] else { return }
         writes[voter] = .none
-        let written = Answer(guardStamp: stamp, isHeld: true, version: version)
+        let written = Response(latestKnownStamp: stamp, hasEntry: true, version: version)
         if case .answered(let response) = voters[voter], response.isNotOlder(than: written) { return }
         voters[voter] = .answered(written)
     }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func hurry() -> [Int] { take(voters.count) }
+    package mutating func queryRemainingVoters() -> [Int] { take(voters.count) }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.ask` and `.write`.
     package mutating func next() -> Step {
-        let responses = voters.enumerated().compactMap { position, voter -> (Int, Answer)? in
+        let responses = voters.enumerated().compactMap { position, voter -> (Int, Response)? in
             if case .answered(let response) = voter { (position, response) } else { nil }
         }
-        let highest = responses.map(\.1.guardStamp).max() ?? .zero
-        guard let newest = responses.map(\.1).filter(\.isHeld).max(by: { $0.isOlder(than: $1) }) else {
-            if responses.count >= answersMin { return .miss(guard: highest) }
+        let highest = responses.map(\.1.latestKnownStamp).max() ?? .zero
+        guard let newest = responses.map(\.1).filter(\.hasEntry).max(by: { $0.isOlder(than: $1) }) else {
+            if responses.count >= answersMin { return .miss(latestKnownStamp: highest) }
             return askMore(max(scheme.votersMin, answersMin) - responses.count, otherwise: .noQuorum)
         }
-        let stamp = newest.guardStamp
+        let stamp = newest.latestKnownStamp
         // A voter with a higher watermark may have dropped a newer value, so it cannot confirm this one.
         guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
             let wanted = responses.count >= scheme.votersMin ? voters.count : scheme.votersMin - responses.count
@@ -136,7 +136,7 @@ package struct QuorumRead: Sendable {
             return .askForValue(candidate.0)
         }
         if responses.count(where: { $0.1.isNotOlder(than: newest) }) >= scheme.ackedBy {
-            return source.1.isTombstone ? .miss(guard: highest) : .hit(stamp, valueFrom: source.0)
+            return source.1.isTombstone ? .miss(latestKnownStamp: highest) : .hit(stamp, valueFrom: source.0)
         }
         let lagging = voters.indices.filter { position in
             if case .answered(let response) = voters[position] { return !response.isNotOlder(than: newest) && writes[position] == .none }
@@ -149,7 +149,9 @@ package struct QuorumRead: Sendable {
         return .write(stamp, to: lagging)
     }
 
-    private func missed(_ responseCount: Int, _ highest: Stamp) -> Step { responseCount >= answersMin ? .miss(guard: highest) : .noQuorum }
+    private func missed(_ responseCount: Int, _ highest: Stamp) -> Step {
+        responseCount >= answersMin ? .miss(latestKnownStamp: highest) : .noQuorum
+    }
 
     private mutating func askMore(_ count: Int, otherwise: Step) -> Step {
         let waiting = voters.count { $0 == .asked }

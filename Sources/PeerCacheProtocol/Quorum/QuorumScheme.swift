@@ -48,7 +48,7 @@ package struct VoterList: Hashable, Sendable {
     package let voters: [PeerID]
     /// The clock reading at which the reporter adopted the placement, or zero if it never did. A peer that has discarded the slot since
     /// then cannot vouch for the list.
-    package var entered: UInt64
+    package var adoptedAt: UInt64
     /// The digests of the placements with these voters under which the reporter voted, oldest first.
     package var voted: [UInt64]
     /// The clock reading of the reporter's last vote on any slot under each placement in `voted`. Zero means unknown.
@@ -61,22 +61,22 @@ package struct VoterList: Hashable, Sendable {
     package var closers: [UInt64]
 
     package init(
-        voters: [PeerID], since: UInt64 = 0, entered: UInt64 = 0, voted: [UInt64] = [], votedAt: [UInt64] = [], closers: [UInt64] = []
+        voters: [PeerID], since: UInt64 = 0, adoptedAt: UInt64 = 0, voted: [UInt64] = [], votedAt: [UInt64] = [], closers: [UInt64] = []
     ) {
         self.voters = voters.sorted()
         votersSum = voters.reduce(0) { $0 &+ $1.low }
-        (self.since, self.entered, self.voted, self.votedAt, self.closers) = (since, entered, voted, votedAt, closers)
+        (self.since, self.adoptedAt, self.voted, self.votedAt, self.closers) = (since, adoptedAt, voted, votedAt, closers)
     }
 
     /// A checksum of the voters that is cheaper to hash than the array. Different sets of voters rarely share it.
     let votersSum: UInt64
 
     /// A cheap hash, because a membership change groups hundreds of thousands of lists.
-    var fingerprint: UInt64 { ((votersSum &* 31 &+ since) &* 31 &+ entered) &* 31 &+ (closers.last ?? 0) &+ (votedAt.last ?? 0) }
+    var fingerprint: UInt64 { ((votersSum &* 31 &+ since) &* 31 &+ adoptedAt) &* 31 &+ (closers.last ?? 0) &+ (votedAt.last ?? 0) }
 
     package func hash(into hasher: inout Hasher) { hasher.combine(fingerprint) }
 
-    mutating func hear(since other: UInt64) { since = since == 0 || other == 0 ? 0 : max(since, other) }
+    mutating func merge(since other: UInt64) { since = since == 0 || other == 0 ? 0 : max(since, other) }
 }
 
 /// The open voter lists of one slot. Lists with the same voters are merged, because the same condition closes them.
@@ -91,16 +91,16 @@ package struct OpenLists: Hashable, Sendable {
 
     /// Merges a list that another peer has reported. A list counts as closed only if all reporters agree.
     /// - Returns: Whether the open lists have changed.
-    @discardableResult package mutating func hear(_ list: VoterList) -> Bool {
+    @discardableResult package mutating func merge(_ list: VoterList) -> Bool {
         // This runs for every list of every slot in a seal, so it avoids copying lists and comparing their voters.
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
             // The copy shares its arrays with the other slots of the list, which makes comparing them cheap.
             var received = list
-            (received.entered, received.voted, received.votedAt) = (0, [], [])
+            (received.adoptedAt, received.voted, received.votedAt) = (0, [], [])
             lists.append(received)
             return true
         }
-        lists[position].hear(since: list.since)
+        lists[position].merge(since: list.since)
         if lists[position].closers.isEmpty { return false }
         let known = lists[position].closers
         if known == list.closers, known.count <= VoterList.placementsMax { return false }
@@ -122,8 +122,8 @@ package struct OpenLists: Hashable, Sendable {
     ) {
         let since = max(since, votedAt ?? 0)
         var list = self[voters.sorted()] ?? VoterList(voters: voters, since: since)
-        list.hear(since: since)
-        list.entered = entered
+        list.merge(since: since)
+        list.adoptedAt = entered
         list.closers = []
         if let votedAt {
             // A digest can recur once departed members have been purged. Listing it twice would count this peer as two voters.

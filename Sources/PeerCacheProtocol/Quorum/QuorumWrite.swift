@@ -20,8 +20,8 @@ package struct QuorumWrite: Sendable {
         case forgotten(Stamp)
     }
 
-    private enum Voter: Sendable { case unasked, asked, silent, answered }
-    private enum Ack: Sendable { case none, refused, forgotten, given }
+    private enum Voter: Sendable { case unasked, asked, failed, answered }
+    private enum Ack: Sendable { case none, refused, forgotten, acknowledged }
 
     private let scheme: QuorumScheme
     private var voters: [Voter]
@@ -40,7 +40,7 @@ package struct QuorumWrite: Sendable {
     }
 
     /// Records a voter's latest known stamp.
-    package mutating func answered(_ voter: Int, guard stamp: Stamp) {
+    package mutating func answered(_ voter: Int, latestKnownStamp stamp: Stamp) {
         guard voters.indices.contains(voter), voters[voter] != .answered else { return }
         voters[voter] = .answered
         highest = max(highest, stamp)
@@ -48,24 +48,24 @@ package struct QuorumWrite: Sendable {
 
     package mutating func failed(_ voter: Int) {
         guard voters.indices.contains(voter) else { return }
-        voters[voter] = .silent
+        voters[voter] = .failed
     }
 
     package mutating func minted(_ stamp: Stamp) { self.stamp = self.stamp ?? stamp }
 
     /// Records that a voter has stored the write or has a newer entry.
-    package mutating func acked(_ voter: Int) { if acks.indices.contains(voter) { acks[voter] = .given } }
+    package mutating func acked(_ voter: Int) { if acks.indices.contains(voter) { acks[voter] = .acknowledged } }
 
     /// Records that a voter has rejected the write, but may accept a retry.
     package mutating func refused(_ voter: Int) { note(.refused, voter) }
 
     /// Records that a voter cannot store the write. This is final, because its watermark has reached the stamp, which retries keep.
-    package mutating func forgot(_ voter: Int) { note(.forgotten, voter) }
+    package mutating func recordUnstorable(_ voter: Int) { note(.forgotten, voter) }
 
     private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func hurry() -> [Int] { stamp == nil ? take(voters.count) : [] }
+    package mutating func queryRemainingVoters() -> [Int] { stamp == nil ? take(voters.count) : [] }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.ask` and `.write`.
     package mutating func next() -> Step {
@@ -75,7 +75,7 @@ package struct QuorumWrite: Sendable {
                 isWritten = true
                 return .write(stamp)
             }
-            let ackCount = acks.count { $0 == .given }, forgotten = acks.count { $0 == .forgotten }
+            let ackCount = acks.count { $0 == .acknowledged }, forgotten = acks.count { $0 == .forgotten }
             if ackCount >= scheme.ackedBy { return .done(stamp) }
             if acks.count - forgotten < scheme.ackedBy { return .forgotten(stamp) }
             return ackCount + acks.count { $0 == .none } < scheme.ackedBy ? .noQuorum : .wait

@@ -27,7 +27,7 @@ extension VoterMachine {
         }
     }
 
-    mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ response: Answer) {
+    mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ response: Response) {
         guard sources[peer]?.call == id else { return }
         sources.change(peer) { $0.call = nil }
         guard case .pulled(let count, let next, _) = response,

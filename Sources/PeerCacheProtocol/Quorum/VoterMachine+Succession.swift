@@ -7,19 +7,19 @@ extension VoterMachine {
     /// Repeats the seals for slots whose known lists have changed. Responses to the earlier seals no longer count.
     mutating func listsChanged(_ slots: SlotSet) {
         if slots.isEmpty { return }
-        told.updateAll { _, told in told.sealed.subtract(slots) }
+        responses.updateAll { _, told in told.sealed.subtract(slots) }
         for id in calls.keys {  // The order does not matter, because each entry is updated independently.
             guard case .seal(let peer, let requested) = calls[id] else { continue }
             calls[id] = .seal(peer, requested.subtracting(slots))
         }
         stopFetching(slots)
         for slot in slots.slots {
-            for peer in recipients(slot) { toAsk.insert(slot, for: peer) }
+            for peer in recipients(slot) { pendingSeals.insert(slot, for: peer) }
         }
     }
 
     mutating func reconsider(_ slot: Slot, _ effects: inout [Effect]) {
-        for peer in recipients(slot) { toAsk.insert(slot, for: peer) }
+        for peer in recipients(slot) { pendingSeals.insert(slot, for: peer) }
         evaluate(slot, &effects)
     }
 
@@ -35,30 +35,30 @@ extension VoterMachine {
     func pause(_ shortest: Duration) -> Duration { max(shortest, min((now - enteredAt) / 8, shortest * 16)) }
 
     /// Repeats the seals periodically, because a peer that was not voting when it responded may be voting now.
-    mutating func askAgain() {
-        guard silentCount > 0, askAgainAt.map({ $0 <= now }) ?? true else { return }
-        askAgainAt = now + pause(configuration.askAgainEvery)
+    mutating func repeatSeals() {
+        guard nonVotingCount > 0, askAgainAt.map({ $0 <= now }) ?? true else { return }
+        askAgainAt = now + pause(configuration.sealInterval)
         guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
         timesAsked += 1
-        for slot in silent.slots where sourcesLeft[slot.index] == 0 {
+        for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
             // Every eighth round goes to all members, in case the voters do not know enough.
-            for peer in timesAsked % 8 == 0 ? present : recipients(slot) { toAsk.insert(slot, for: peer) }
+            for peer in timesAsked % 8 == 0 ? present : recipients(slot) { pendingSeals.insert(slot, for: peer) }
         }
     }
 
-    mutating func ask(_ effects: inout [Effect]) {
-        for peer in toAsk.keys {
-            guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = toAsk[peer] else { continue }
+    mutating func sendSeals(_ effects: inout [Effect]) {
+        for peer in pendingSeals.keys {
+            guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = pendingSeals[peer] else { continue }
             // Each response can change the lists, and each change repeats the seals. Waiting lets one repetition cover many changes.
             if isSealing(peer) { continue }
-            for part in slots.subtracting(voting).intersection(mine).slots.slices(of: Seal.slotsMax) {
+            for part in slots.subtracting(voting).intersection(assignedSlots).slots.slices(of: Seal.slotsMax) {
                 var groups = ListGroups()
                 for slot in part { groups.add(lists[slot.index], slot) }
                 let set = SlotSet(part)
                 let seal = Seal(placement: placement.digest, slots: set, lists: groups.lists, since: since)
                 call(.seal(seal), of: peer, as: .seal(peer, set), &effects)
             }
-            toAsk[peer] = nil
+            pendingSeals[peer] = nil
             retryAt[peer] = nil
         }
     }
@@ -69,45 +69,45 @@ extension VoterMachine {
 
     // MARK: Handling responses
 
-    mutating func sealAnswered(by peer: PeerID, asked slots: SlotSet, _ response: Answer, _ effects: inout [Effect]) {
+    mutating func sealAnswered(by peer: PeerID, requested slots: SlotSet, _ response: Response, _ effects: inout [Effect]) {
         guard case .sealed(let response) = response else {
-            if case .disagrees = response { effects.append(.synchronize(peer)) }
-            for slot in slots.slots where !voting.contains(slot) { toAsk.insert(slot, for: peer) }
+            if case .placementMismatch = response { effects.append(.synchronize(peer)) }
+            for slot in slots.slots where !voting.contains(slot) { pendingSeals.insert(slot, for: peer) }
             retryAt[peer] = now + configuration.retryAfter
             return
         }
         let founded = response.voting.subtracting(response.founding).union(response.founded)
-        self.founded.formUnion(founded.intersection(slots))
+        self.previouslyVotedSlots.formUnion(founded.intersection(slots))
         note(response, of: peer, about: slots)
-        for slot in slots.slots where mine.contains(slot) && !voting.contains(slot) { evaluate(slot, &effects) }
+        for slot in slots.slots where assignedSlots.contains(slot) && !voting.contains(slot) { evaluate(slot, &effects) }
     }
 
-    private mutating func note(_ response: SealAnswer, of peer: PeerID, about slots: SlotSet) {
-        var peerState = told[peer] ?? Told()
+    private mutating func note(_ response: SealResponse, of peer: PeerID, about slots: SlotSet) {
+        var peerState = responses[peer] ?? PeerResponses()
         peerState.sealed.formUnion(slots)
         peerState.since = max(peerState.since, response.since)
         peerState.voting.formUnion(response.voting.intersection(slots))
-        peerState.founding.formUnion(response.founding.intersection(slots))
+        peerState.bootstrappedSlots.formUnion(response.founding.intersection(slots))
         peerState.empty.formUnion(response.empty.intersection(slots))
-        peerState.note(response.forgotten, of: slots)
-        for open in response.lists where open.list.entered > 0 {
+        peerState.note(response.discardTimes, of: slots)
+        for open in response.lists where open.list.adoptedAt > 0 {
             peerState.note(open)
             guard let latest = open.list.votedAt.max() else { continue }
             for slot in open.slots where slots.contains(slot) {
                 latestVotes[slot.index] = max(latestVotes[slot.index], latest)
             }
         }
-        told[peer] = peerState
-        leastSince = told.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
+        responses[peer] = peerState
+        leastSince = responses.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
         var changed = SlotSet()
         for open in response.lists {
             for slot in open.slots where slots.contains(slot) && !voting.contains(slot) {
                 if lists[slot.index].lists.count < configuration.listsMax || lists[slot.index][open.list.voters] != nil {
                     listed.insert(slot)
-                    if lists[slot.index].hear(open.list) { changed.insert(slot) }
+                    if lists[slot.index].merge(open.list) { changed.insert(slot) }
                 } else {
-                    told.change(peer) { $0.sealed.remove(slot) }
-                    toAsk.insert(slot, for: peer)
+                    responses.change(peer) { $0.sealed.remove(slot) }
+                    pendingSeals.insert(slot, for: peer)
                     retryAt[peer] = now + configuration.retryAfter
                 }
             }
@@ -119,62 +119,67 @@ extension VoterMachine {
 
     /// If enough peers have responded, starts voting on the slot or fetches the data that is needed first.
     mutating func evaluate(_ slot: Slot, _ effects: inout [Effect]) {
-        guard mine.contains(slot), !voting.contains(slot), sourcesLeft[slot.index] == 0 else { return }
+        guard assignedSlots.contains(slot), !voting.contains(slot), sourcesLeft[slot.index] == 0 else { return }
         let all = voters(slot)
-        guard hasGathered || all.allSatisfy({ $0 == me || told[$0]?.sealed.contains(slot) == true || !present.contains($0) }) else {
+        guard hasWaitedForVoters || all.allSatisfy({ $0 == me || responses[$0]?.sealed.contains(slot) == true || !present.contains($0) })
+        else {
             return
         }
         fetchesAll.insert(slot)
-        let voters = all.filter { told[$0]?.voting.contains(slot) == true }
+        let voters = all.filter { responses[$0]?.voting.contains(slot) == true }
         if voters.count >= scheme.readFrom {
             let chosen = Array(voters.prefix(scheme.readFrom))
-            if chosen.allSatisfy({ told[$0]?.founding.contains(slot) == true }) { founding.insert(slot) } else { founding.remove(slot) }
+            if chosen.allSatisfy({ responses[$0]?.bootstrappedSlots.contains(slot) == true }) {
+                bootstrappedSlots.insert(slot)
+            } else {
+                bootstrappedSlots.remove(slot)
+            }
             return fetch(slot, from: chosen)
         }
-        founding.remove(slot)
+        bootstrappedSlots.remove(slot)
         guard mayBeEnough(slot) else { return }
-        dateVotes(slot)
-        switch verdict(slot) {
+        propagateVoteTimes(slot)
+        switch decide(slot) {
         case .wait: return
         case .fetch(let peers, let isAll):
             if !isAll { fetchesAll.remove(slot) }
             return fetch(slot, from: peers)
-        case .nobodyVoted: break
+        case .noEarlierVotes: break
         }
         // The peers that are already voting reached the same conclusion, and have every entry.
-        if !voters.isEmpty, founded.contains(slot) { return fetch(slot, from: voters) }
+        if !voters.isEmpty, previouslyVotedSlots.contains(slot) { return fetch(slot, from: voters) }
         // If all members confirm that no write can have completed in an earlier list, the slot starts empty.
-        guard !founded.contains(slot) || !lists[slot.index].isEmpty, present.count + 1 >= configuration.minimumPeers,
-            present.allSatisfy({ told[$0]?.sealed.contains(slot) == true })
+        guard !previouslyVotedSlots.contains(slot) || !lists[slot.index].isEmpty, present.count + 1 >= configuration.minimumPeers,
+            present.allSatisfy({ responses[$0]?.sealed.contains(slot) == true })
         else { return }
-        effects += [.forget(slot), .adopt(slot)]
-        founding.insert(slot)
+        effects += [.discard(slot), .adopt(slot)]
+        bootstrappedSlots.insert(slot)
         vote(slot)
     }
 
-    private var hasGathered: Bool { now - enteredAt >= configuration.gatherFor }
+    private var hasWaitedForVoters: Bool { now - enteredAt >= configuration.voterWaitTime }
 
-    /// Stops waiting for the voters that have not responded within `gatherFor`.
-    mutating func goOn(_ effects: inout [Effect]) {
-        guard !hasGoneOn, hasGathered else { return }
-        hasGoneOn = true
-        for slot in silent.slots { evaluate(slot, &effects) }
+    /// Stops waiting for the voters that have not responded within `voterWaitTime`.
+    mutating func stopWaitingForVoters(_ effects: inout [Effect]) {
+        guard !hasStoppedWaiting, hasWaitedForVoters else { return }
+        hasStoppedWaiting = true
+        for slot in nonVotingSlots.slots { evaluate(slot, &effects) }
     }
 
     mutating func vote(_ slot: Slot) {
         voting.insert(slot)
         votedAt = now.hlc
-        if fetchesAll.contains(slot) { knowing.insert(slot) }
-        if !founding.contains(slot) { founded.insert(slot) }
-        toAsk.updateAll { _, slots in slots.remove(slot) }
+        if fetchesAll.contains(slot) { fullyMergedSlots.insert(slot) }
+        if !bootstrappedSlots.contains(slot) { previouslyVotedSlots.insert(slot) }
+        pendingSeals.updateAll { _, slots in slots.remove(slot) }
     }
 
     /// Restarts the slots that have been unavailable for `resetAfter`, if that is configured, assuming that their voters are lost.
-    mutating func resetSilent(_ effects: inout [Effect]) {
-        guard let resetAfter = configuration.resetAfter, silentCount > 0, now - enteredAt >= resetAfter,
-            present.count + 1 >= configuration.minimumPeers, told.count + 1 >= configuration.minimumPeers
+    mutating func resetUnavailableSlots(_ effects: inout [Effect]) {
+        guard let resetAfter = configuration.resetAfter, nonVotingCount > 0, now - enteredAt >= resetAfter,
+            present.count + 1 >= configuration.minimumPeers, responses.count + 1 >= configuration.minimumPeers
         else { return }
-        for slot in silent.slots where sourcesLeft[slot.index] == 0 {
+        for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
             effects.append(.reset(slot))
             vote(slot)
         }

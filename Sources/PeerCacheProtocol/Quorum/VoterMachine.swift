@@ -20,7 +20,7 @@ package struct VoterMachine: Sendable {
     var enteredAt = Instant.zero
     var present: [PeerID] = []
     /// The slots for which the placement lists this peer as a voter.
-    package internal(set) var mine = SlotSet()
+    package internal(set) var assignedSlots = SlotSet()
     /// The slots on which this peer is voting.
     package internal(set) var voting = SlotSet()
     /// The slots on which another peer may be voting under the current placement, because it has sealed this peer.
@@ -29,32 +29,32 @@ package struct VoterMachine: Sendable {
     /// voting, because it must report them to the others.
     package var lists: [OpenLists]
     /// The slots on which this peer is voting and for which it fetched everything that any voter knew.
-    var knowing = SlotSet()
+    var fullyMergedSlots = SlotSet()
     /// The slots that have entries in ``lists``.
     var listed = SlotSet()
     /// The slots that have moved to other peers, all of which have confirmed that they are voting.
-    var left = SlotSet()
+    var handedOffSlots = SlotSet()
     /// The slots for which this peer stores data.
-    package internal(set) var held = SlotSet()
+    package internal(set) var storedSlots = SlotSet()
     /// For each slot, the clock reading at which this peer last discarded it, or zero.
-    var forgottenAt: [UInt64]
+    var discardedAt: [UInt64]
     /// The slots that are known to have had a vote under an earlier placement.
-    var founded = SlotSet()
+    var previouslyVotedSlots = SlotSet()
     /// The slots that this peer bootstrapped, because no peer had ever voted on them.
-    var founding = SlotSet()
+    var bootstrappedSlots = SlotSet()
 
     // Responses under the current placement.
-    var told = SortedMap<PeerID, Told>()
+    var responses = SortedMap<PeerID, PeerResponses>()
     /// For each slot, the clock reading of the latest vote in any response.
     var latestVotes: [UInt64]
-    /// The lowest ``Told/since`` of all peers.
+    /// The lowest ``PeerResponses/since`` of all peers.
     var leastSince = UInt64.max
-    var toAsk = SortedMap<PeerID, SlotSet>()
+    var pendingSeals = SortedMap<PeerID, SlotSet>()
     var retryAt = SortedMap<PeerID, Instant>()
     var askAgainAt: Instant?
     var timesAsked = 0
     /// Whether this peer has stopped waiting for voters that have not responded under this placement.
-    var hasGoneOn = false
+    var hasStoppedWaiting = false
 
     /// The slots whose pending fetch covers everything that any voter knows.
     var fetchesAll = SlotSet()
@@ -70,19 +70,19 @@ package struct VoterMachine: Sendable {
     var now = Instant.zero
 
     /// The combined responses of one peer under the current placement.
-    struct Told: Sendable {
+    struct PeerResponses: Sendable {
         var sealed = SlotSet()
         var voting = SlotSet()
-        var founding = SlotSet()
+        var bootstrappedSlots = SlotSet()
         var empty = SlotSet()
-        /// The latest ``SealAnswer/since``.
+        /// The latest ``SealResponse/since``.
         var since: UInt64 = 0
         /// The times at which the peer discarded slots, from its latest response about each slot.
         var times: [(slots: SlotSet, forgotten: [SlotsSince])] = []
         /// The lists that the peer was in. They are indexed by ``VoterList/votersSum`` because there may be hundreds, and never iterated.
         private var named: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
 
-        func forgottenAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.forgotten[slot] ?? 0 }
+        func discardedAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.forgotten[slot] ?? 0 }
 
         mutating func note(_ discardTimes: [SlotsSince], of slots: SlotSet) {
             for position in times.indices { times[position].slots.subtract(slots) }
@@ -120,13 +120,13 @@ package struct VoterMachine: Sendable {
     package init(_ configuration: VoterConfiguration, scheme: QuorumScheme, me: PeerID) {
         (self.configuration, self.scheme, self.me) = (configuration, scheme, me)
         lists = Array(repeating: OpenLists(), count: configuration.slotRange.upperBound)
-        forgottenAt = Array(repeating: 0, count: configuration.slotRange.upperBound)
+        discardedAt = Array(repeating: 0, count: configuration.slotRange.upperBound)
         sourcesLeft = Array(repeating: 0, count: configuration.slotRange.upperBound)
         latestVotes = Array(repeating: 0, count: configuration.slotRange.upperBound)
     }
 
     /// Resets the machine for a new peer ID. Responses to earlier calls are ignored.
-    package mutating func startOver(as me: PeerID) {
+    package mutating func reset(as me: PeerID) {
         let last = lastCall
         self = VoterMachine(configuration, scheme: scheme, me: me)
         lastCall = last
@@ -140,43 +140,43 @@ package struct VoterMachine: Sendable {
         case .placement(let placement, let present): replace(by: placement, present: present, &effects)
         case .answered(let id, let response): answered(id, response, &effects)
         case .tick:
-            resetSilent(&effects)
-            askAgain()
-            goOn(&effects)
+            resetUnavailableSlots(&effects)
+            repeatSeals()
+            stopWaitingForVoters(&effects)
         }
-        ask(&effects)
+        sendSeals(&effects)
         fetch(&effects)
-        if silentCount == 0, voting != before { queryAt = nil }
+        if nonVotingCount == 0, voting != before { queryAt = nil }
         query(&effects)
         let isNew = if case .placement = input { true } else { false }
         if isNew || voting != before { effects.append(.votes(voting)) }
     }
 
     /// The number of slots for which this peer is a voter but is not voting yet.
-    package var silentCount: Int { mine.count - voting.count }
+    package var nonVotingCount: Int { assignedSlots.count - voting.count }
 
-    var silent: SlotSet { mine.subtracting(voting) }
+    var nonVotingSlots: SlotSet { assignedSlots.subtracting(voting) }
 
     /// The number of slots that have moved away and whose new voters are not all voting yet. This is linear in the number of slots.
-    package var owedCount: Int {
-        placement.isEmpty ? 0 : held.subtracting(mine).count  // An empty placement has no peer to hand off to.
+    package var pendingHandoffCount: Int {
+        placement.isEmpty ? 0 : storedSlots.subtracting(assignedSlots).count  // An empty placement has no peer to hand off to.
     }
 
     /// Whether the machine needs a tick every few milliseconds.
-    package var isBusy: Bool { silentCount > 0 }
+    package var isBusy: Bool { nonVotingCount > 0 }
 
     func voters(_ slot: Slot) -> [PeerID] { placement.peers(of: slot, copies: scheme.copies) }
 
-    mutating func call(_ request: Question, of peer: PeerID, as call: Call, _ effects: inout [Effect]) {
+    mutating func call(_ request: Request, of peer: PeerID, as call: Call, _ effects: inout [Effect]) {
         lastCall += 1
         calls[lastCall] = call
         effects.append(.call(lastCall, request, to: peer))
     }
 
-    private mutating func answered(_ id: CallID, _ response: Answer, _ effects: inout [Effect]) {
+    private mutating func answered(_ id: CallID, _ response: Response, _ effects: inout [Effect]) {
         switch calls.removeValue(forKey: id) {
-        case .seal(let peer, let slots): sealAnswered(by: peer, asked: slots, response, &effects)
-        case .query(let peer, let slots): queryAnswered(by: peer, asked: slots, response, &effects)
+        case .seal(let peer, let slots): sealAnswered(by: peer, requested: slots, response, &effects)
+        case .query(let peer, let slots): queryAnswered(by: peer, requested: slots, response, &effects)
         case .pull(let peer, let request): pulled(id, from: peer, request: request, response)
         case nil: break  // The call was made under an earlier placement.
         }
@@ -192,34 +192,34 @@ package struct VoterMachine: Sendable {
         var shared = Set<VoterList>()  // Used only for lookups.
         for slot in configuration.slots {
             leave(slot, closers: closers, shared: &shared)
-            guard let index, next.isHolder(index, of: slot, copies: scheme.copies) else {
-                mine.remove(slot)
+            guard let index, next.isReplica(index, of: slot, copies: scheme.copies) else {
+                assignedSlots.remove(slot)
                 continue
             }
-            mine.insert(slot)
-            guard !held.contains(slot) else { continue }
-            held.insert(slot)
+            assignedSlots.insert(slot)
+            guard !storedSlots.contains(slot) else { continue }
+            storedSlots.insert(slot)
             effects.append(.adopt(slot))
         }
         placement = next
         (entered, enteredAt) = (now.hlc, now)
         (since, votedAt) = (entered, 0)
-        askAgainAt = now + configuration.askAgainEvery
-        hasGoneOn = configuration.gatherFor <= .zero
+        askAgainAt = now + configuration.sealInterval
+        hasStoppedWaiting = configuration.voterWaitTime <= .zero
         voting = SlotSet()
-        knowing = SlotSet()
-        founding = SlotSet()
-        left = SlotSet()
+        fullyMergedSlots = SlotSet()
+        bootstrappedSlots = SlotSet()
+        handedOffSlots = SlotSet()
         mayBeOpen = SlotSet()
-        told = SortedMap()
+        responses = SortedMap()
         latestVotes = [UInt64](repeating: 0, count: configuration.slotRange.upperBound)
         leastSince = .max
         retryAt = SortedMap()
         calls = [:]
         sources = SortedMap()
         sourcesLeft = [UInt8](repeating: 0, count: configuration.slotRange.upperBound)
-        toAsk = SortedMap()
-        for slot in configuration.slots where mine.contains(slot) { reconsider(slot, &effects) }
+        pendingSeals = SortedMap()
+        for slot in configuration.slots where assignedSlots.contains(slot) { reconsider(slot, &effects) }
     }
 
     /// Records the outgoing placement's list as open, if this peer or another one may have voted in it.
@@ -227,7 +227,7 @@ package struct VoterMachine: Sendable {
         let isVoting = voting.contains(slot)
         if isVoting {
             // If this peer has every earlier write, only the lists in which it voted still matter.
-            if knowing.contains(slot) { lists[slot.index].dropUnvoted() }
+            if fullyMergedSlots.contains(slot) { lists[slot.index].dropUnvoted() }
             lists[slot.index].close(by: closers)
         }
         guard isVoting || mayBeOpen.contains(slot) else { return }
@@ -239,20 +239,20 @@ package struct VoterMachine: Sendable {
     // MARK: Responding to seals
 
     /// Responds to a seal. Returns `nil` if the placements differ or the seal's lists do not fit, in which case the sender retries later.
-    package mutating func answer(_ seal: Seal) -> SealAnswer? {
+    package mutating func answer(_ seal: Seal) -> SealResponse? {
         guard seal.placement == placement.digest else { return nil }
-        var response = SealAnswer(voting: voting.intersection(seal.slots))
+        var response = SealResponse(voting: voting.intersection(seal.slots))
         if seal.isQuery { return response }
         guard take(seal) else { return nil }
         since = max(since, seal.since)
         response.since = since
-        response.founded = founded.intersection(seal.slots)
-        response.empty = seal.slots.subtracting(held)
-        response.founding = founding.intersection(response.voting)
+        response.founded = previouslyVotedSlots.intersection(seal.slots)
+        response.empty = seal.slots.subtracting(storedSlots)
+        response.founding = bootstrappedSlots.intersection(response.voting)
         var groups = ListGroups()
         for slot in seal.slots.slots {
             groups.add(lists[slot.index], slot)
-            response.forgotten.insert(slot, since: forgottenAt[slot.index])
+            response.discardTimes.insert(slot, since: discardedAt[slot.index])
         }
         response.lists = groups.lists
         return response
@@ -266,14 +266,14 @@ package struct VoterMachine: Sendable {
             }
         }
         let canBootstrap = present.count + 1 >= configuration.minimumPeers
-        if canBootstrap { mayBeOpen.formUnion(seal.slots.subtracting(founded)) }
+        if canBootstrap { mayBeOpen.formUnion(seal.slots.subtracting(previouslyVotedSlots)) }
         var changed = SlotSet()
         for open in seal.lists {
             for slot in open.slots where seal.slots.contains(slot) {
                 mayBeOpen.insert(slot)
                 if voting.contains(slot) { continue }
                 listed.insert(slot)
-                if lists[slot.index].hear(open.list), mine.contains(slot) { changed.insert(slot) }
+                if lists[slot.index].merge(open.list), assignedSlots.contains(slot) { changed.insert(slot) }
             }
         }
         listsChanged(changed)

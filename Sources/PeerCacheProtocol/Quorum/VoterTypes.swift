@@ -7,21 +7,21 @@ extension VoterMachine {
         /// The placement has changed. `present` lists the other members that can be contacted, in ID order.
         case placement(Placement, present: [PeerID])
         /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
-        case answered(CallID, Answer)
+        case answered(CallID, Response)
         case tick
     }
 
-    package enum Question: Sendable {
+    package enum Request: Sendable {
         /// Asks the peer to leave all earlier placements.
         case seal(Seal)
         /// Fetches and applies a transfer batch. Local entries that the peer lacks are dropped if they are older than its watermarks.
         case pull(PullRequest)
     }
 
-    package enum Answer: Sendable {
-        case sealed(SealAnswer)
+    package enum Response: Sendable {
+        case sealed(SealResponse)
         /// The peer has a different placement.
-        case disagrees
+        case placementMismatch
         /// The transfer batch has been applied.
         case pulled(slots: Int, next: Int, bytes: Int)
         /// The call failed, or the response was unusable.
@@ -31,10 +31,10 @@ extension VoterMachine {
     /// The driver must carry out the effects in order.
     package enum Effect: Sendable {
         case adopt(Slot)
-        case forget(Slot)
+        case discard(Slot)
         /// Publish the slots on which this peer votes under the current placement.
         case votes(SlotSet)
-        case call(CallID, Question, to: PeerID)
+        case call(CallID, Request, to: PeerID)
         /// Exchange member lists with this peer.
         case synchronize(PeerID)
         /// Restart the slot by dropping all its entries and raising its eviction watermarks above every stamp.
@@ -53,7 +53,7 @@ package struct Seal: Hashable, Sendable {
     package var lists: [OpenList]
     /// The sender's time for this placement (``VoterList/since``).
     package var since: UInt64
-    /// Whether the sender only wants ``SealAnswer/voting``. A query does not fence the receiver.
+    /// Whether the sender only wants ``SealResponse/voting``. A query does not fence the receiver.
     package var isQuery: Bool
 
     package init(placement: UInt64, slots: SlotSet, lists: [OpenList] = [], since: UInt64 = 0, isQuery: Bool = false) {
@@ -70,13 +70,13 @@ package struct OpenList: Hashable, Sendable {
 }
 
 /// The response to a ``Seal``. From then on, the responding peer takes part only under the seal's placement.
-package struct SealAnswer: Hashable, Sendable {
+package struct SealResponse: Hashable, Sendable {
     /// The requested slots on which the peer is voting.
     package var voting: SlotSet
     /// The open lists that the peer knows for the requested slots.
     package var lists: [OpenList]
     /// The times at which the peer last discarded these slots.
-    package var forgotten: [SlotsSince]
+    package var discardTimes: [SlotsSince]
     /// The time that the peer will report for this placement (``VoterList/since``). Older versions of the library send zero.
     package var since: UInt64 = 0
     /// The slots that the peer knows to have had a vote under an earlier placement.
@@ -86,8 +86,8 @@ package struct SealAnswer: Hashable, Sendable {
     /// The slots for which the peer has no data.
     package var empty = SlotSet()
 
-    package init(voting: SlotSet = .init(), lists: [OpenList] = [], forgotten: [SlotsSince] = []) {
-        (self.voting, self.lists, self.forgotten) = (voting, lists, forgotten)
+    package init(voting: SlotSet = .init(), lists: [OpenList] = [], discardTimes: [SlotsSince] = []) {
+        (self.voting, self.lists, self.discardTimes) = (voting, lists, discardTimes)
     }
 }
 
@@ -101,11 +101,11 @@ package struct VoterConfiguration: Hashable, Sendable {
     package var retryAfter: Duration = .milliseconds(100)
     /// How long a peer waits after a placement change for all voters to respond, before it settles for a quorum. Members often join in
     /// quick succession, and a list that has had a vote is more expensive for its successors to close.
-    package var gatherFor: Duration = .milliseconds(300)
+    package var voterWaitTime: Duration = .milliseconds(300)
     /// The interval between seals while this peer is waiting to vote. It gradually backs off to 16 times this value.
-    package var askAgainEvery: Duration = .milliseconds(250)
+    package var sealInterval: Duration = .milliseconds(250)
     /// The interval at which a peer that has lost a slot, or is the first to vote on it, polls the slot's voters.
-    package var queryEvery: Duration = .milliseconds(500)
+    package var queryInterval: Duration = .milliseconds(500)
     /// The maximum number of open lists per slot. A peer that reports more is retried later.
     package var listsMax = 64
     /// The slots that the machine manages. Only simulations with a few keys use fewer than all.

@@ -6,20 +6,20 @@ extension ByteStore {
     /// How long a tombstone is kept.
     package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
 
-    /// Applies the batch that was returned for a ``ReplicaMachine/Question/pull(_:since:placement:)``.
+    /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
     /// - Parameters:
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
     ///   - isReloadable: Returns whether a cache's values come from a data source. If two groups of peers wrote the same key, the diverged
     ///     group's value is dropped, because it may have been derived from a false miss. In a reloadable cache it also invalidates an older
     ///     established value, because it may have been loaded after an invalidation.
     package func apply(
-        page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode], isReloadable: (CacheIndex) -> Bool,
-        _ context: PageContext
-    ) throws(WireError) -> PageResult {
-        var result = PageResult(bytes: page.count)
+        batch: UnsafeRawBufferPointer, request: PullRequest, modes: [Slot: BatchMode], isReloadable: (CacheIndex) -> Bool,
+        _ context: BatchContext
+    ) throws(WireError) -> TransferBatchResult {
+        var result = TransferBatchResult(bytes: batch.count)
         var caches: [CacheIndex?]?, watermarks: [CacheIndex: Stamp] = [:]
         var listed = Set<BucketIndex>()  // Used only for lookups.
-        (result.slots, result.next) = try PageReader.page(page) { bucket, names in
+        (result.slots, result.next) = try PayloadDecoder.page(batch) { bucket, names in
             if caches == nil { for (name, stamp) in bucket.watermarks { if let cache = context.cache(name) { watermarks[cache] = stamp } } }
             let known = caches ?? names.map(context.cache)
             caches = known
@@ -28,34 +28,35 @@ extension ByteStore {
             guard let mode = modes[slot] else { return }
             guard context.accepts(bucket) else { return result.refused += 1 }
             let entries = context.entries(bucket, known, refused: &result.refused)
-            let cacheWatermarks = context.floors(bucket, known)
-            let watermark = { [watermarks, shared = bucket.floor] (cache: CacheIndex) -> Stamp in
-                shared > .zero && context.isConcerned(cache, slot)
+            let cacheWatermarks = context.watermarks(bucket, known)
+            let watermark = { [watermarks, shared = bucket.watermark] (cache: CacheIndex) -> Stamp in
+                shared > .zero && context.isSourceAuthoritative(cache, slot)
                     ? cacheWatermarks[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
             }
             guard mode.isReplacement else {
                 merge(entries, mode, isReloadable, context, &result)
-                if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, floor: watermark, context) }
+                if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, watermark: watermark, context) }
                 return
             }
 
             let isInvalidated = entries.map { mode.isDiverged && mayHaveInvalidated($0.entry, $0.id) }
-            let tombstones = discardReplacedEntries(of: bucket.index, by: entries, floor: watermark, mode, isReloadable, context)
+            let tombstones = discardReplacedEntries(of: bucket.index, by: entries, watermark: watermark, mode, isReloadable, context)
             let deferredBefore = result.deferred.count
             for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
                 // A later step of the takeover may offer the same entry.
-                if isInvalidated { raiseFloor(for: id, to: entry.stamp) } else { takeIn(entry, id, context, &result) }
+                if isInvalidated { raiseWatermark(for: id, to: entry.stamp) } else { merge(entry, id, context, &result) }
             }
-            let last = PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: watermark, tombstones: tombstones)
-            if result.deferred.count > deferredBefore { result.floors.append(last) } else { raiseFloor(last) }
+            let last = TransferBatchResult.PendingWatermark(
+                bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: watermark, tombstones: tombstones)
+            if result.deferred.count > deferredBefore { result.watermarks.append(last) } else { raiseFloor(last) }
         }
 
         // A batch omits the buckets that are empty at the source.
-        for (position, slot) in asked.slots.enumerated() where position <= result.slots {
-            guard let mode = modes[slot], mode.isReplacement, !isBlank(slot) else { continue }
+        for (position, slot) in request.slots.enumerated() where position <= result.slots {
+            guard let mode = modes[slot], mode.isReplacement, !isEmpty(slot) else { continue }
             let covered = BucketIndex.all(of: slot).prefix(position == result.slots ? result.next : BucketIndex.perSlot)
-            for bucket in covered.dropFirst(position == 0 ? asked.bucket : 0) where !listed.contains(bucket) {
-                discardReplacedEntries(of: bucket, by: [], floor: { _ in .zero }, mode, isReloadable, context)
+            for bucket in covered.dropFirst(position == 0 ? request.bucket : 0) where !listed.contains(bucket) {
+                discardReplacedEntries(of: bucket, by: [], watermark: { _ in .zero }, mode, isReloadable, context)
             }
         }
         return result
@@ -65,19 +66,19 @@ extension ByteStore {
     /// the source missed. Watermarks count too, so the result can be `false` for a value that the transfer keeps.
     package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
         guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
-        return held(id, key)?.stamp == stamp || wants(id, key, stamp: stamp, version: version)
+        return entryInfo(id, key)?.stamp == stamp || wouldAccept(id, key, stamp: stamp, version: version)
     }
 
     private func merge(
-        _ entries: [(entry: WireEntry, id: KeyID)], _ mode: PageMode, _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext,
-        _ result: inout PageResult
+        _ entries: [(entry: WireEntry, id: KeyID)], _ mode: BatchMode, _ isReloadable: (CacheIndex) -> Bool, _ context: BatchContext,
+        _ result: inout TransferBatchResult
     ) {
         for (entry, id) in entries where entry.stamp.clock >= mode.oldestNeeded {
             if entry.kind != .tombstone {
                 if case .mergeRemovals = mode { continue }
                 if case .mergeDiverged(let since) = mode {
                     guard entry.stamp.clock >= since else { continue }
-                    if let local = held(id, entry.key.bytes) {
+                    if let local = entryInfo(id, entry.key.bytes) {
                         guard isReloadable(id.cache), local.stamp != entry.stamp else { continue }
                         guard isVersioned(id.cache) else {
                             invalidate(id, entry.key.bytes, through: entry.stamp, context)
@@ -86,12 +87,12 @@ extension ByteStore {
                     }
                 }
             }
-            takeIn(entry, id, context, &result)
+            merge(entry, id, context, &result)
         }
     }
 
     /// Settles a conflict between two groups in a reloadable cache. In a versioned cache, the source versions do that instead.
-    private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: PageContext) {
+    private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
         let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
         _ = applyTombstone(id, key, stamp: stamp.successor, keep: keep, now: context.now)
     }
@@ -103,28 +104,29 @@ extension ByteStore {
 
     /// Drops the local entries that the diverged source may have invalidated.
     private func dropInvalidated(
-        in bucket: BucketIndex, byGroupWith entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ context: PageContext
+        in bucket: BucketIndex, byGroupWith entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp,
+        _ context: BatchContext
     ) {
         let sourceEntries = Set(
-            entries.lazy.filter { self.isVersioned($0.id.cache) }.map { HeldKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
+            entries.lazy.filter { self.isVersioned($0.id.cache) }.map { OwnedKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
         for local in localEntries(of: bucket, context)
         where isVersioned(local.id.cache) && !local.isRemoval && !sourceEntries.contains(local.key) {
-            local.key.bytes.withUnsafeBytes { _ = drop(local.id, $0.bytes, below: floor(local.id.cache)) }
+            local.key.bytes.withUnsafeBytes { _ = drop(local.id, $0.bytes, below: watermark(local.id.cache)) }
         }
     }
 
     /// Whether this peer's diverged group may have invalidated an entry of the established source.
     private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID) -> Bool {
-        guard isVersioned(id.cache), entry.kind != .tombstone, held(id, entry.key.bytes) == nil else { return false }
+        guard isVersioned(id.cache), entry.kind != .tombstone, entryInfo(id, entry.key.bytes) == nil else { return false }
         return entry.stamp < invalidationWatermark(of: id)
     }
 
     // MARK: Replacements
 
-    private func localEntries(of bucket: BucketIndex, _ context: PageContext) -> [LocalEntry] {
+    private func localEntries(of bucket: BucketIndex, _ context: BatchContext) -> [LocalEntry] {
         var local: [LocalEntry] = []
         _ = readBucket(bucket, now: context.now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-            let key = HeldKey(cache: id.cache, bytes: Array(key))
+            let key = OwnedKey(cache: id.cache, bytes: Array(key))
             local.append(LocalEntry(id: id, key: key, stamp: info.stamp, isRemoval: info.isTombstone && !info.isAbsence))
         }
         return local
@@ -135,20 +137,20 @@ extension ByteStore {
     ///   watermark would be accepted.
     @discardableResult
     private func discardReplacedEntries(
-        of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ mode: PageMode,
-        _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext
+        of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp, _ mode: BatchMode,
+        _ isReloadable: (CacheIndex) -> Bool, _ context: BatchContext
     ) -> [LocalEntry] {
         let local = localEntries(of: bucket, context)
         guard !local.isEmpty else { return [] }
         let slot = Slot(containing: bucket)
-        var sourceEntries: [HeldKey: Stamp] = [:]  // Used only for lookups.
-        for (entry, id) in entries { sourceEntries[HeldKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
+        var sourceEntries: [OwnedKey: Stamp] = [:]  // Used only for lookups.
+        for (entry, id) in entries { sourceEntries[OwnedKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
 
         var tombstones: [LocalEntry] = []
-        for entry in local where context.isConcerned(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
+        for entry in local where context.isSourceAuthoritative(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
             let cache = entry.id.cache, isListed = sourceEntries[entry.key] != nil
             // If the source lacks the key, its watermark shows whether it may have dropped a newer version.
-            let isPossiblyCurrent = isListed || entry.stamp > floor(cache)
+            let isPossiblyCurrent = isListed || entry.stamp > watermark(cache)
             // Other tombstones stay, so that another group's removals carry over. A watermark cannot replace a source version.
             if entry.isRemoval {
                 if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
@@ -170,8 +172,8 @@ extension ByteStore {
     }
 
     /// Applies the source's watermark to a bucket whose entries have all arrived.
-    package func raiseFloor(_ watermark: PageResult.Floor) {
-        raiseFloor(of: watermark.bucket, to: watermark.stamp, gathered: watermark.gathered)
+    package func raiseFloor(_ watermark: TransferBatchResult.PendingWatermark) {
+        raiseWatermark(of: watermark.bucket, to: watermark.stamp, cacheWatermark: watermark.cacheWatermarks)
         watermark.tombstones.forEach(discard)
     }
 
@@ -181,7 +183,7 @@ extension ByteStore {
 /// A snapshot of a local entry, taken when a transfer batch arrives.
 struct LocalEntry {
     let id: KeyID
-    let key: HeldKey
+    let key: OwnedKey
     let stamp: Stamp
     let isRemoval: Bool
 }

@@ -67,7 +67,7 @@ extension ByteStore {
     /// Counts a read of each entry in a ``RecentReads/Notice``.
     package func noteReads(_ hashes: UnsafeRawBufferPointer, in cache: CacheIndex) {
         for position in 0..<min(hashes.count / 4, RecentReads.cellCount) {
-            noteRead(hash: UInt32(littleEndian: hashes.loadUnaligned(fromByteOffset: position * 4, as: UInt32.self)), in: cache)
+            recordRead(hash: UInt32(littleEndian: hashes.loadUnaligned(fromByteOffset: position * 4, as: UInt32.self)), in: cache)
         }
     }
 }

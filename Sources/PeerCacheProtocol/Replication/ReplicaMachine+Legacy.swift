@@ -4,7 +4,7 @@ package import PeerCacheCore
 ///
 /// Peers of commit a5176cb do not know ``report``, and describe their copies with the other properties. Once those peers no longer need to
 /// join, this file can be deleted and the report can replace this type.
-package struct ClaimAnswer: Hashable, Sendable {
+package struct ReportResponse: Hashable, Sendable {
     package var report: SlotReport?
     /// The slots of which the peer has every entry. If a slot is also in ``partial``, the copy lacks the caches with few `copies`.
     package var complete: SlotSet
@@ -20,7 +20,7 @@ package struct ClaimAnswer: Hashable, Sendable {
 
 /// Translates between reports and the responses of a5176cb, so that both versions can share a cluster during a rolling deploy.
 extension ReplicaMachine {
-    func legacyReport(from response: ClaimAnswer, of slots: SlotSet, by peer: PeerID) -> SlotReport {
+    func legacyReport(from response: ReportResponse, of slots: SlotSet, by peer: PeerID) -> SlotReport {
         // The peer has no origin, but its group is at least as old as the peer itself.
         SlotReport(origin: startTime(of: peer) ?? 0, slots: slots) { slot in
             let isComplete = response.complete.contains(slot), isPartial = response.partial.contains(slot)
@@ -32,8 +32,8 @@ extension ReplicaMachine {
         }
     }
 
-    func legacyAnswer(with report: SlotReport, of slots: SlotSet, to requester: PeerID) -> ClaimAnswer {
-        var response = ClaimAnswer(report: report)
+    func legacyAnswer(with report: SlotReport, of slots: SlotSet, to requester: PeerID) -> ReportResponse {
+        var response = ReportResponse(report: report)
         let requesterIndex = placement.index(of: requester)
         for slot in slots.slots {
             guard let copy = report[slot], !copy.isStale else { continue }
@@ -46,7 +46,7 @@ extension ReplicaMachine {
 
     /// Whether a member may fetch a transfer batch of the slot. A replica running a5176cb may copy from the previous owner, which releases
     /// some caches as soon as the new owner serves. That request is rejected, because the batch would wrongly look complete.
-    func canSendPage(of slot: Slot, to requester: PeerID) -> Bool {
+    func canSendBatch(of slot: Slot, to requester: PeerID) -> Bool {
         guard states[slot].copy != nil else { return false }
         return placement.owner(of: slot) == requester || !lacksCaches(of: slot, neededBy: placement.index(of: requester))
     }

@@ -5,12 +5,12 @@ internal import PeerCacheStore
 /// difference may be a write in flight, so the bucket is rechecked after two seconds and repaired only if it still differs.
 extension ReplicaMachine {
     /// A bucket whose digest differed from another peer's.
-    struct Suspect: Sendable {
+    struct DifferingBucket: Sendable {
         var peer: PeerID
         var bucket: BucketIndex
         var dueAt: Instant
         /// Whether the recheck confirmed the difference.
-        var isCertain = false
+        var isConfirmed = false
     }
 
     /// Schedules an early comparison of the slot with a replica.
@@ -24,11 +24,11 @@ extension ReplicaMachine {
     }
 
     mutating func advanceRepair(_ effects: inout [Effect]) {
-        repairCertain(&effects)
+        repairConfirmed(&effects)
         if let repairAt, now < repairAt { return }
         repairAt = now + configuration.repairEvery
         guard max(maxCopies, voters) > 1, !present.isEmpty else { return }
-        lookAgain(&effects)
+        recheckBuckets(&effects)
         var slotsByPeer = takeUnchecked()
         for slot in nextSlots() {
             for peer in partners(of: slot) where present.contains(peer) { slotsByPeer.insert(slot, for: peer) }
@@ -50,12 +50,12 @@ extension ReplicaMachine {
         for (peer, slots) in unchecked {
             let part = SlotSet(slots.first(Self.comparesMax)), rest = slots.subtracting(part)
             unchecked[peer] = rest.isEmpty ? nil : rest
-            slotsByPeer[peer] = SlotSet(part.slots.filter { isHolder(peer, $0) })
+            slotsByPeer[peer] = SlotSet(part.slots.filter { isReplica(peer, $0) })
         }
         return slotsByPeer
     }
 
-    private func isHolder(_ peer: PeerID, _ slot: Slot) -> Bool {
+    private func isReplica(_ peer: PeerID, _ slot: Slot) -> Bool {
         let list = placement.peers(of: slot, copies: voters)
         return (isComparable(slot, isVoting: false) && placement.peers(of: slot, copies: maxCopies).contains(peer))
             || (list.contains(me) && list.contains(peer))
@@ -73,11 +73,11 @@ extension ReplicaMachine {
     private mutating func nextSlots() -> [Slot] {
         let rounds = max(1, configuration.repairCycle.nanosecondsSaturating / max(1, configuration.repairEvery.nanosecondsSaturating))
         let steps = min(Slot.count, (Slot.count + Int(clamping: rounds) - 1) / Int(clamping: rounds))
-        defer { repairHand = (repairHand + steps) % Slot.count }
-        return (0..<steps).compactMap { Slot(index: (repairHand + $0) % Slot.count) }
+        defer { repairCursor = (repairCursor + steps) % Slot.count }
+        return (0..<steps).compactMap { Slot(index: (repairCursor + $0) % Slot.count) }
     }
 
-    mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isSecond: Bool, _ response: Answer) {
+    mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isSecond: Bool, _ response: Response) {
         guard case .differ(let found) = response else {
             // The call failed, so retry it later.
             return check(buckets, at: peer)
@@ -88,16 +88,16 @@ extension ReplicaMachine {
                 check([bucket], at: peer)
                 continue
             }
-            suspects.append(Suspect(peer: peer, bucket: bucket, dueAt: now + configuration.secondLook, isCertain: isSecond))
+            suspects.append(DifferingBucket(peer: peer, bucket: bucket, dueAt: now + configuration.recheckDelay, isConfirmed: isSecond))
         }
     }
 
-    private mutating func lookAgain(_ effects: inout [Effect]) {
+    private mutating func recheckBuckets(_ effects: inout [Effect]) {
         var due = SortedMap<PeerID, [BucketIndex]>()
-        for difference in suspects where !difference.isCertain && difference.dueAt <= now {
+        for difference in suspects where !difference.isConfirmed && difference.dueAt <= now {
             due.change(difference.peer, default: []) { $0.append(difference.bucket) }
         }
-        suspects.removeAll { !$0.isCertain && $0.dueAt <= now }
+        suspects.removeAll { !$0.isConfirmed && $0.dueAt <= now }
         for (peer, buckets) in due where present.contains(peer) {
             for part in buckets.slices(of: BucketSummary.countMax).map(Array.init) {
                 ask(.compare(part), of: peer, as: .compare(peer, part, isSecond: true), &effects)
@@ -105,8 +105,8 @@ extension ReplicaMachine {
         }
     }
 
-    private mutating func repairCertain(_ effects: inout [Effect]) {
-        while repairsRunning < configuration.repairsMax, allowance > 0, let position = suspects.firstIndex(where: \.isCertain) {
+    private mutating func repairConfirmed(_ effects: inout [Effect]) {
+        while repairsRunning < configuration.repairsMax, allowance > 0, let position = suspects.firstIndex(where: \.isConfirmed) {
             let difference = suspects.remove(at: position)
             guard present.contains(difference.peer) else { continue }
             repairsRunning += 1

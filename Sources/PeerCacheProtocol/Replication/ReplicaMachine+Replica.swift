@@ -66,7 +66,7 @@ extension ReplicaMachine {
     ) {
         guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
         // A slow member is polled less often, so that building reports does not delay its transfers.
-        let dueAt = now + (report == nil ? configuration.disagreementRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
+        let dueAt = now + (report == nil ? configuration.placementMismatchRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
         polls.change(member) { ($0.call, $0.dueAt) = (nil, dueAt) }
         guard let report else { return }
         for slot in slots.slots where states[slot].call == id {
@@ -86,7 +86,7 @@ extension ReplicaMachine {
         guard var own = states[slot].copy, rank < maxCopies else {
             (states[slot].copy, states[slot].needsTransfer) = (nil, false)
             enter(.absent, slot, &effects)
-            return effects.append(.store(slot, .forget))
+            return effects.append(.store(slot, .discard))
         }
         if let fewest = copies.first, rank >= fewest, rank > own.rank { effects.append(.store(slot, .release(rank: Int(rank)))) }
         (own.rank, own.isLastOwner) = (max(own.rank, rank), false)

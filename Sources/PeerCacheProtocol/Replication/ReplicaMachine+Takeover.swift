@@ -72,7 +72,7 @@ extension ReplicaMachine {
     mutating func memberReported(_ id: CallID, by peer: PeerID, _ report: SlotReport?, about slots: SlotSet, _ effects: inout [Effect]) {
         guard takeover?.pending[peer] == .sent(id) else { return }
         guard let report else {
-            takeover?.pending[peer] = .due(now + configuration.disagreementRetry)
+            takeover?.pending[peer] = .due(now + configuration.placementMismatchRetry)
             return
         }
         takeover?.pending[peer] = nil

@@ -32,9 +32,9 @@ extension ReplicaMachine {
 
     /// Returns how to apply each slot of a call's batch, omitting slots whose transfer has been cancelled. The driver must apply the batch
     /// before it passes any other input to the machine.
-    package func pageModes(of id: CallID) -> [Slot: PageMode] {
+    package func batchModes(of id: CallID) -> [Slot: BatchMode] {
         guard case .pull(_, let request, _) = calls[id] else { return [:] }
-        var modes: [Slot: PageMode] = [:]
+        var modes: [Slot: BatchMode] = [:]
         for slot in request.slots where states[slot].call == id { modes[slot] = states[slot].plan?.steps.first?.mode }
         return modes
     }
@@ -44,7 +44,7 @@ extension ReplicaMachine {
     package func sendablePart(of request: PullRequest, to requester: PeerID, placement digest: UInt64) -> PullRequest? {
         guard digest == 0 || digest == placement.digest else { return nil }
         var part = request
-        part.slots = Array(request.slots.prefix { canSendPage(of: $0, to: requester) })
+        part.slots = Array(request.slots.prefix { canSendBatch(of: $0, to: requester) })
         return part
     }
 
@@ -89,7 +89,7 @@ extension ReplicaMachine {
             since = min(since, mode.oldestNeeded)
             if mode.isReplacement { effects.append(.store(slot, .beginReplacement)) }
         }
-        let message = Question.pull(request, since: since, placement: placement.digest)
+        let message = Request.pull(request, since: since, placement: placement.digest)
         let id = ask(message, of: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
         for slot in slots { states[slot].call = id }
         sources.change(peer) { source in
@@ -99,16 +99,16 @@ extension ReplicaMachine {
     }
 
     mutating func pulled(
-        _ id: CallID, from peer: PeerID, _ request: PullRequest, isUrgent: Bool, _ response: Answer, _ effects: inout [Effect]
+        _ id: CallID, from peer: PeerID, _ request: PullRequest, isUrgent: Bool, _ response: Response, _ effects: inout [Effect]
     ) {
         var (finished, nextBucket, delay) = (0, request.bucket, configuration.retryAfter)
         if case .pulled(let count, let next, let bytes) = response {
             if !isUrgent { allowance -= bytes }
             let madeProgress = count <= request.slots.count && (count > 0 || next > request.bucket)
             if madeProgress { (finished, nextBucket, delay) = (count, next, .zero) }
-        } else if case .disagrees = response {
+        } else if case .placementMismatch = response {
             effects.append(.synchronize(peer))
-            delay = configuration.disagreementRetry
+            delay = configuration.placementMismatchRetry
         }
         sources.change(peer) { source in
             guard source.urgentCall == id || source.backgroundCall == id else { return }
@@ -129,7 +129,7 @@ extension ReplicaMachine {
     /// The report that the plans were based on is out of date, so it has to be requested again.
     private mutating func sourceLostCopy(of slots: [Slot], _ effects: inout [Effect]) {
         awaitOwner(of: slots.filter { states[$0].rank != 0 }, &effects)
-        if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.disagreementRetry, &effects) }
+        if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.placementMismatchRetry, &effects) }
     }
 
     private mutating func refillAllowance() {

@@ -53,9 +53,9 @@ package struct ReplicaMachine: Sendable {
     // Anti-entropy.
     /// Replicas, and the slots to compare with them.
     var unchecked = SortedMap<PeerID, SlotSet>()
-    var suspects: [Suspect] = []
+    var suspects: [DifferingBucket] = []
     /// The next slot of the periodic comparison.
-    var repairHand = 0
+    var repairCursor = 0
     var repairAt: Instant?
     var repairsRunning = 0
 
@@ -70,7 +70,7 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// Resets the machine for a new peer ID. Responses to earlier calls are ignored.
-    package mutating func startOver(as me: PeerID) {
+    package mutating func reset(as me: PeerID) {
         let last = lastCall
         self = ReplicaMachine(configuration, me: me)
         lastCall = last
@@ -105,7 +105,7 @@ package struct ReplicaMachine: Sendable {
     /// has already stopped serving the slots that the placement gives to others.
     package mutating func answer(
         to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
-    ) -> ClaimAnswer {
+    ) -> ReportResponse {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
         // A new member discards its copies when it learns that their owner is serving, so it has to report them first.
         let hasReported = !newMembers.contains(requester)
@@ -163,11 +163,11 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// The number of slots that this peer keeps only until their new owner and replicas have them.
-    package var owedCount: Int { placement.isEmpty ? 0 : states.indices.count(where: isOwed) }
+    package var pendingHandoffCount: Int { placement.isEmpty ? 0 : states.indices.count(where: isPendingHandoff) }
 
-    package var hasOwedSlots: Bool { !placement.isEmpty && states.indices.contains(where: isOwed) }
+    package var hasPendingHandoffs: Bool { !placement.isEmpty && states.indices.contains(where: isPendingHandoff) }
 
-    private func isOwed(_ index: Int) -> Bool {
+    private func isPendingHandoff(_ index: Int) -> Bool {
         states[index].phase == .awaitingOwner && (states[index].rank >= maxCopies || states[index].rank > states[index].copy?.rank ?? .max)
     }
 
@@ -188,14 +188,14 @@ package struct ReplicaMachine: Sendable {
         case missed(PeerID, SlotSet)
     }
 
-    @discardableResult mutating func ask(_ request: Question, of peer: PeerID, as call: Call, _ effects: inout [Effect]) -> CallID {
+    @discardableResult mutating func ask(_ request: Request, of peer: PeerID, as call: Call, _ effects: inout [Effect]) -> CallID {
         lastCall += 1
         calls[lastCall] = call
         effects.append(.call(lastCall, request, to: peer))
         return lastCall
     }
 
-    private mutating func answered(_ id: CallID, _ response: Answer, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
+    private mutating func answered(_ id: CallID, _ response: Response, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         switch calls.removeValue(forKey: id) {
         case .takeoverReport(let peer, let slots):
             memberReported(id, by: peer, report(in: response, of: slots, by: peer, &effects), about: slots, &effects)
@@ -213,8 +213,8 @@ package struct ReplicaMachine: Sendable {
         }
     }
 
-    private func report(in response: Answer, of slots: SlotSet, by peer: PeerID, _ effects: inout [Effect]) -> SlotReport? {
-        if case .disagrees = response { effects.append(.synchronize(peer)) }
+    private func report(in response: Response, of slots: SlotSet, by peer: PeerID, _ effects: inout [Effect]) -> SlotReport? {
+        if case .placementMismatch = response { effects.append(.synchronize(peer)) }
         guard case .reported(let response) = response else { return nil }
         return response.report ?? legacyReport(from: response, of: slots, by: peer)
     }

@@ -4,7 +4,7 @@ package import PeerCacheStore
 /// The intervals and limits of a ``ReplicaMachine``.
 package struct ReplicaConfiguration: Hashable, Sendable {
     /// The delay before a member that has a different placement is asked again.
-    package var disagreementRetry: Duration = .milliseconds(10)
+    package var placementMismatchRetry: Duration = .milliseconds(10)
     /// The delay before a failed transfer is retried, and the interval between notices of missed writes.
     package var retryAfter: Duration = .milliseconds(250)
     /// The interval at which a replica polls an owner to find out whether it serves its slots yet.
@@ -17,7 +17,7 @@ package struct ReplicaConfiguration: Hashable, Sendable {
     package var repairCycle: Duration = .seconds(240)
     package var repairEvery: Duration = .seconds(1)
     /// A bucket that differs is compared again after this time, because the difference may be a write in flight.
-    package var secondLook: Duration = .seconds(2)
+    package var recheckDelay: Duration = .seconds(2)
     /// The limits on buckets that wait for a repair, and on concurrent repairs.
     package var suspectsMax = 4_096
     package var repairsMax = 4
@@ -35,7 +35,7 @@ extension ReplicaMachine {
         /// The status of this peer's ``OwnershipLease`` has changed.
         case authority(OwnershipLease.Status)
         /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
-        case answered(CallID, Answer)
+        case answered(CallID, Response)
         /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
         case resumed
         /// Another member had declared this peer dead, so owners may have stopped replicating to it.
@@ -47,12 +47,12 @@ extension ReplicaMachine {
         case tick
     }
 
-    package enum Question: Hashable, Sendable {
+    package enum Request: Hashable, Sendable {
         /// Asks for a ``SlotReport``. A member answers only if it has the same placement.
         case report(SlotSet, placement: UInt64)
         /// Notifies a replica that it missed writes to these slots. It acknowledges with a report.
         case missed(SlotSet, placement: UInt64)
-        /// Fetches a batch, without the entries older than `since`, and applies it according to ``ReplicaMachine/pageModes(of:)``.
+        /// Fetches a batch, without the entries older than `since`, and applies it according to ``ReplicaMachine/batchModes(of:)``.
         case pull(PullRequest, since: UInt64, placement: UInt64)
         /// Asks which of these buckets differ.
         case compare([BucketIndex])
@@ -60,10 +60,10 @@ extension ReplicaMachine {
         case repair(BucketIndex)
     }
 
-    package enum Answer: Hashable, Sendable {
-        case reported(ClaimAnswer)
+    package enum Response: Hashable, Sendable {
+        case reported(ReportResponse)
         /// The member has a different placement.
-        case disagrees
+        case placementMismatch
         /// A batch has been applied. It finished the first `slots` slots of the request, and the next slot continues at bucket `next`.
         case pulled(slots: Int, next: Int, bytes: Int)
         /// The member no longer has a copy of the first requested slot.
@@ -78,7 +78,7 @@ extension ReplicaMachine {
     package enum Effect: Hashable, Sendable {
         case store(Slot, StoreChange)
         case publish(Slot, SlotAvailability)
-        case call(CallID, Question, to: PeerID)
+        case call(CallID, Request, to: PeerID)
         /// Exchange member lists with this peer.
         case synchronize(PeerID)
     }
@@ -93,7 +93,7 @@ extension ReplicaMachine {
         /// Discard the entries of caches that have at most `rank` copies.
         case release(rank: Int)
         /// Discard all entries and stop accepting new ones.
-        case forget
+        case discard
     }
 }
 
@@ -104,11 +104,11 @@ extension ByteStore {
         switch change {
         case .adopt: adopt(slot)
         case .beginReplacement:
-            settle(slot) { affects($0) }
-            enter(slot, caches.map(\.index))
-        case .endReplacement: settle(slot) { affects($0) }
-        case .release(let rank): forget(slot) { affects($0, rank: rank) }
-        case .forget: forget(slot) { affects($0) }
+            endTransfer(slot) { affects($0) }
+            beginTransfer(slot, caches.map(\.index))
+        case .endReplacement: endTransfer(slot) { affects($0) }
+        case .release(let rank): release(slot) { affects($0, rank: rank) }
+        case .discard: release(slot) { affects($0) }
         }
     }
 }

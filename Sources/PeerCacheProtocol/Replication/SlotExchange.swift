@@ -45,48 +45,48 @@ package struct SlotExchange {
 
     /// The stamp of each cache's latest `removeAll`. Reports and seals carry these, because the requester may have missed one.
     package var clearedCaches: [(cache: [UInt8], floor: Stamp)] {
-        caches.map { (cache: $0.name, floor: store.cacheFloor($0.index)) }.filter { $0.floor > .zero }
+        caches.map { (cache: $0.name, floor: store.clearWatermark($0.index)) }.filter { $0.floor > .zero }
     }
 
-    package func encode(_ response: ClaimAnswer) -> [UInt8] {
-        PageWriter.claimAnswer(response, floors: clearedCaches, tags: store.tagRemovals)
+    package func encode(_ response: ReportResponse) -> [UInt8] {
+        PayloadEncoder.reportResponse(response, clearWatermarks: clearedCaches, tags: store.legacyTagRemovals)
     }
 
     /// - Parameter clear: A closure that is called for each cache that the other peer has cleared.
-    package func readReport(_ bytes: UnsafeRawBufferPointer, clear: (UnsafeRawBufferPointer, Stamp) -> Void) -> ReplicaMachine.Answer {
-        guard let response = try? PageReader.claimAnswer(bytes, floor: clear, tags: takeLegacyTagRemovals),
+    package func readReport(_ bytes: UnsafeRawBufferPointer, clear: (UnsafeRawBufferPointer, Stamp) -> Void) -> ReplicaMachine.Response {
+        guard let response = try? PayloadDecoder.reportResponse(bytes, clearWatermark: clear, tags: takeLegacyTagRemovals),
             accepts(Stamp(clock: response.report?.latestClock ?? 0, origin: 0))
         else { return .none }
         return .reported(response)
     }
 
-    package func takeLegacyTagRemovals(_ removals: [TagRemoval]) {
-        store.take(removals.filter { accepts(Stamp(clock: $0.clock, origin: 0)) })
+    package func takeLegacyTagRemovals(_ removals: [LegacyTagRemoval]) {
+        store.applyLegacyTagRemovals(removals.filter { accepts(Stamp(clock: $0.clock, origin: 0)) })
     }
 
     // MARK: Transfer batches
 
     /// Builds a transfer batch. Returns `nil` if the store does not have the first slot.
     package func page(_ request: PullRequest, withExpired: Bool, since: UInt64 = 0) -> [UInt8]? {
-        store.page(request, now: now, withExpired: withExpired, since: since) { byIndex[$0]?.name ?? [] }
+        store.transferBatch(request, now: now, withExpired: withExpired, since: since) { byIndex[$0]?.name ?? [] }
     }
 
     /// Applies a batch to the primary-backup caches. Returns `nil` if it is malformed.
-    package func apply(_ batch: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode]) -> PageResult? {
-        try? store.apply(page: batch, asked: asked, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
+    package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, modes: [Slot: BatchMode]) -> TransferBatchResult? {
+        try? store.apply(batch: batch, request: request, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
     }
 
     /// Applies a batch to the strict caches of one scheme. Returns `nil` if it is malformed.
-    package func apply(_ batch: UnsafeRawBufferPointer, asked: PullRequest, scheme: QuorumScheme) -> PageResult? {
-        try? store.takeIn(batch, asked: asked, isDoubtful: true, context(scheme))
+    package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, scheme: QuorumScheme) -> TransferBatchResult? {
+        try? store.merge(batch, request: request, isPossiblyStale: true, context(scheme))
     }
 
     /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its scheme.
-    private func context(_ scheme: QuorumScheme?, isRepair: Bool = false) -> PageContext {
-        PageContext(
+    private func context(_ scheme: QuorumScheme?, isRepair: Bool = false) -> BatchContext {
+        BatchContext(
             cache: { byName[Array($0)] },
             holds: { cache, slot in (isRepair || byIndex[cache]?.scheme == scheme) && holds(myIndex, cache, slot) },
-            isConcerned: { cache, _ in byIndex[cache].map { $0.scheme == scheme } ?? false },
+            isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.scheme == scheme } ?? false },
             hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, dropsUnknown: scheme != nil)
     }
 
@@ -114,7 +114,7 @@ package struct SlotExchange {
     package func repair(
         _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, of other: PeerID,
         ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
-    ) -> PageResult? {
+    ) -> TransferBatchResult? {
         let otherIndex = placement.index(of: other)
         return try? store.repair(bucket, with: batch, context(nil, isRepair: true)) { id, key, info, value in
             if holds(otherIndex, id.cache, id.slot) { ship(id, key, info, value) }

@@ -1,7 +1,7 @@
 package import PeerCacheCore
 
 /// How the entries of a transfer batch are combined with the local ones. The associated values are clock readings.
-package enum PageMode: Hashable, Sendable {
+package enum BatchMode: Hashable, Sendable {
     /// The batch replaces the local copy. Local writes at or after the reading are newer than the batch, so they are kept.
     case replace(keepingSince: UInt64)
     /// The batch replaces a local copy that another group of peers has written since the reading.
@@ -38,9 +38,9 @@ package enum PageMode: Hashable, Sendable {
 package struct TransferPlan: Hashable, Sendable {
     package struct Step: Hashable, Sendable {
         package var source: PeerID
-        package var mode: PageMode
+        package var mode: BatchMode
 
-        package init(_ source: PeerID, _ mode: PageMode) { (self.source, self.mode) = (source, mode) }
+        package init(_ source: PeerID, _ mode: BatchMode) { (self.source, self.mode) = (source, mode) }
     }
 
     /// The steps in the order in which they run. Only the first one can be a replacement.
@@ -88,7 +88,7 @@ extension TransferPlan {
 
         result = SlotCopy(origin: origin, term: max(clock, latestTerm &+ 1), isComplete: true, isLastOwner: true)
         if let base, base.peer != me, !(base.copy.isEmpty && own.isEmpty) {
-            let mode: PageMode =
+            let mode: BatchMode =
                 if !own.isStale, let since = divergence(of: own) { .replaceDiverged(since: since) } else {
                     .replace(keepingSince: isOrderly || own.origin != established ? clock : baseTerm)
                 }

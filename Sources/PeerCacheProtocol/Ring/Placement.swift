@@ -97,7 +97,7 @@ extension Placement {
     }
 
     /// Whether the member at `index` is among the slot's first `copies` (1 to 7) peers. This is O(ranks) and does not allocate.
-    package func isHolder(_ index: Int, of slot: Slot, copies: Int) -> Bool { rank(of: index, in: slot) < copies }
+    package func isReplica(_ index: Int, of slot: Slot, copies: Int) -> Bool { rank(of: index, in: slot) < copies }
 
     /// Returns the member's rank in the slot, which is 0 for the owner and 255 if it is not listed. This is O(ranks) and does not allocate.
     package func rank(of index: Int?, in slot: Slot) -> UInt8 {

@@ -36,20 +36,20 @@ struct PlacementBuilder: ~Copyable {
     private let zoneCount: Int
     private let preferences: SlotPreferences
     /// The table under construction. It has the layout of `table`, but stores positions in `peers`.
-    private let seats: UnsafeMutableBufferPointer<UInt16>
+    private let assignments: UnsafeMutableBufferPointer<UInt16>
     /// The number of slots that each peer has at the current rank.
     private let loads: UnsafeMutableBufferPointer<Int>
     /// The number of peers that have room at the current rank, per zone and in total.
     private let openInZone: UnsafeMutableBufferPointer<Int>
     private var open = 0
     /// The position of the search in ``makeRoom(_:_:)``, and how many more slots it may examine at the current rank.
-    private var repairCursor = 0
-    private var repairLooksLeft = 0
+    private var swapCursor = 0
+    private var swapBudget = 0
 
     /// The load bound, as a percentage of a peer's fair share.
     static let loadPercentMax = 105
     /// Limits the search for swaps at one rank to a few passes over all slots.
-    private static let repairLooksMax = 4 * Slot.count
+    private static let maxSwapBudget = 4 * Slot.count
 
     /// - Parameter members: At most 65,535 members, sorted by ID and without duplicates.
     init(members: [PlacementMember], ranks: Int) {
@@ -73,14 +73,14 @@ struct PlacementBuilder: ~Copyable {
         self.ranks = min(ranks, peers.count)
         self.zoneCount = zoneCount
         preferences = SlotPreferences(peers: peers.map { (members[Int($0.member)].id, $0.weight) })
-        seats = .allocate(repeating: 0, count: Slot.count * self.ranks)
+        assignments = .allocate(repeating: 0, count: Slot.count * self.ranks)
         loads = .allocate(repeating: 0, count: peers.count)
         openInZone = .allocate(repeating: 0, count: zoneCount)
     }
 
     deinit {
         peers.deallocate()
-        seats.deallocate()
+        assignments.deallocate()
         loads.deallocate()
         openInZone.deallocate()
     }
@@ -91,17 +91,17 @@ struct PlacementBuilder: ~Copyable {
             openInZone.update(repeating: 0)
             for peer in peers { openInZone[peer.zone] += 1 }
             open = peers.count
-            repairCursor = 0
-            repairLooksLeft = Self.repairLooksMax
+            swapCursor = 0
+            swapBudget = Self.maxSwapBudget
             for slot in 0..<Slot.count {
                 let peer = choose(slot, rank)
-                seats[slot * ranks + rank] = UInt16(truncatingIfNeeded: peer)
+                assignments[slot * ranks + rank] = UInt16(truncatingIfNeeded: peer)
                 take(peer)
             }
         }
-        table = ContiguousArray(unsafeUninitializedCapacity: seats.count) { table, count in
-            for position in 0..<seats.count { table.initializeElement(at: position, to: peers[Int(seats[position])].member) }
-            count = seats.count
+        table = ContiguousArray(unsafeUninitializedCapacity: assignments.count) { table, count in
+            for position in 0..<assignments.count { table.initializeElement(at: position, to: peers[Int(assignments[position])].member) }
+            count = assignments.count
         }
     }
 
@@ -115,19 +115,19 @@ struct PlacementBuilder: ~Copyable {
     }
 
     /// Whether a peer is eligible for this rank, given the peers at the slot's lower ranks.
-    private func fits(_ peer: Int, _ slot: Int, _ rank: Int) -> Bool {
+    private func isEligible(_ peer: Int, _ slot: Int, _ rank: Int) -> Bool {
         // If there are more zones than lower ranks, an unused zone remains, and the peer must be in one.
         let needsNewZone = rank < zoneCount
         let start = slot * ranks
         for position in start..<start + rank {
-            let replica = Int(seats[position])
+            let replica = Int(assignments[position])
             if replica == peer || (needsNewZone && peers[replica].zone == peers[peer].zone) { return false }
         }
         return true
     }
 
     private mutating func choose(_ slot: Int, _ rank: Int) -> Int {
-        if openFits(slot, rank) {
+        if hasEligiblePeerWithRoom(slot, rank) {
             if let peer = nearestWithRoom(slot, rank) { return peer }
             // In rare cases the preference list is too short. The least loaded peer is then the best choice for balance.
             if let peer = leastLoaded(slot, rank, where: { hasRoom($0) }) { return peer }
@@ -135,7 +135,7 @@ struct PlacementBuilder: ~Copyable {
         if let peer = makeRoom(slot, rank) { return peer }
         for position in preferences.range(of: slot) {
             let peer = preferences.peer(at: position)
-            if fits(peer, slot, rank) { return peer }
+            if isEligible(peer, slot, rank) { return peer }
         }
         // An eligible peer always exists, either in an unused zone or among the `peers.count - rank` remaining peers.
         return leastLoaded(slot, rank, where: { _ in true }) ?? 0
@@ -144,17 +144,17 @@ struct PlacementBuilder: ~Copyable {
     private func nearestWithRoom(_ slot: Int, _ rank: Int) -> Int? {
         for position in preferences.range(of: slot) {
             let peer = preferences.peer(at: position)
-            if hasRoom(peer), fits(peer, slot, rank) { return peer }
+            if hasRoom(peer), isEligible(peer, slot, rank) { return peer }
         }
         return nil
     }
 
     /// Whether any eligible peer has room. This avoids searching all peers when unequal zones or weights have filled the eligible ones.
-    private func openFits(_ slot: Int, _ rank: Int) -> Bool {
+    private func hasEligiblePeerWithRoom(_ slot: Int, _ rank: Int) -> Bool {
         var left = open
         let start = slot * ranks
         for position in start..<start + rank {
-            let replica = Int(seats[position])
+            let replica = Int(assignments[position])
             left -= rank < zoneCount ? openInZone[peers[replica].zone] : (hasRoom(replica) ? 1 : 0)
         }
         return left > 0
@@ -165,7 +165,7 @@ struct PlacementBuilder: ~Copyable {
         var best: Int?
         for peer in peers.indices where allowed(peer) {
             if let other = best, loads[other] * peers[peer].weight <= loads[peer] * peers[other].weight { continue }
-            if fits(peer, slot, rank) { best = peer }
+            if isEligible(peer, slot, rank) { best = peer }
         }
         return best
     }
@@ -177,19 +177,19 @@ struct PlacementBuilder: ~Copyable {
         // At the last rank, each slot has only one candidate left, so no swap is possible.
         guard open > 0, rank > 0, rank < peers.count - 1 else { return nil }
         // Resume where the last search ended, because the slots that it skipped are most likely still unusable.
-        for _ in 0..<min(slot, repairLooksLeft) {
-            repairLooksLeft -= 1
-            repairCursor = repairCursor + 1 < slot ? repairCursor + 1 : 0
-            let peer = Int(seats[repairCursor * ranks + rank])
-            guard fits(peer, slot, rank), let substitute = nearestWithRoom(repairCursor, rank) else { continue }
-            seats[repairCursor * ranks + rank] = UInt16(truncatingIfNeeded: substitute)
+        for _ in 0..<min(slot, swapBudget) {
+            swapBudget -= 1
+            swapCursor = swapCursor + 1 < slot ? swapCursor + 1 : 0
+            let peer = Int(assignments[swapCursor * ranks + rank])
+            guard isEligible(peer, slot, rank), let substitute = nearestWithRoom(swapCursor, rank) else { continue }
+            assignments[swapCursor * ranks + rank] = UInt16(truncatingIfNeeded: substitute)
             take(substitute)
             loads[peer] -= 1
             open += 1
             openInZone[peers[peer].zone] += 1
             return peer
         }
-        repairLooksLeft = 0
+        swapBudget = 0
         return nil
     }
 }

@@ -34,7 +34,7 @@ package enum WireCaches {
     package static let countMax = 512
 
     package static func bytes(_ caches: some Sequence<WireCache>) -> [UInt8] {
-        PageWriter.packed(peercache__caches__init) { message, arena in
+        PayloadEncoder.packed(peercache__caches__init) { message, arena in
             (message.n_caches, message.caches) = arena.messages(caches.map { encode($0, arena) })
         }
     }
@@ -49,7 +49,7 @@ package enum WireCaches {
     }
 
     package static func read(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [WireCache] {
-        try PageReader.unpack(bytes, peercache__caches__init) { message throws(WireError) in
+        try PayloadDecoder.unpack(bytes, peercache__caches__init) { message throws(WireError) in
             guard message.n_caches <= countMax else { throw .tooManyItems }
             return try WireDecoder.elements(message.caches, message.n_caches).map { raw throws(WireError) in
                 WireCache(

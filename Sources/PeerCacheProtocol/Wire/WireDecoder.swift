@@ -58,7 +58,7 @@ package final class WireDecoder {
             body(.chunk(id: chunk.id, isResponse: chunk.response != 0, bytes: UnsafeRawBufferPointer(chunk.bytes)))
         }
         for count in UnsafeBufferPointer(start: message.chunks_taken, count: message.n_chunks_taken) {
-            body(.taken(chunks: Int(count)))
+            body(.chunksAcknowledged(chunks: Int(count)))
         }
         for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) { body(.cancel(id: id)) }
         if message.goodbye != 0 {
@@ -111,7 +111,7 @@ package final class WireDecoder {
         request.lease = message.lease == 0 && kind == .fill ? message.placement : message.lease
         request.placement = request.lease == 0 ? message.placement : 0
         request.scheme = message.scheme
-        request.guardStamp = Stamp(clock: message.guard_clock, origin: message.guard_origin)
+        request.expectedStamp = Stamp(clock: message.guard_clock, origin: message.guard_origin)
         if message.trace.len <= WireLimits.traceBytesMax { request.trace = UnsafeRawBufferPointer(message.trace) }
         request.tags = try tags(message.tags)
         return .request(request)
@@ -129,7 +129,7 @@ package final class WireDecoder {
         response.placement = response.lease == 0 ? message.placement : 0
         response.near = message.near
         response.sourceVersion = message.source_version
-        response.copiedThrough = message.copied_through
+        response.replicatedThrough = message.copied_through
         response.miss = WireMiss(rawValue: message.miss)
         response.tags = try tags(message.tags)
         return response

@@ -43,8 +43,8 @@ package enum WireEncoder {
         message.placement = request.lease == 0 ? request.placement : request.lease
         message.scheme = request.scheme
         message.trace = .init(request.trace)
-        message.guard_clock = request.guardStamp.clock
-        message.guard_origin = request.guardStamp.origin
+        message.guard_clock = request.expectedStamp.clock
+        message.guard_origin = request.expectedStamp.origin
         message.tags = .init(request.tags)
         if hasLegacyTags {
             if request.kind == .get || request.kind == .look { message.flags |= RequestFlags.tags.rawValue }
@@ -69,7 +69,7 @@ package enum WireEncoder {
         message.placement = response.lease == 0 ? response.placement : response.lease
         message.near = response.near
         message.source_version = response.sourceVersion
-        message.copied_through = response.copiedThrough
+        message.copied_through = response.replicatedThrough
         message.miss = response.miss?.rawValue ?? 0
         message.tags = .init(response.tags)
         if hasLegacyTags, !response.tags.isEmpty { return LegacyTags.pack(message, append) }
@@ -92,7 +92,7 @@ package enum WireEncoder {
         message.buckets_per_slot = hello.settings.bucketsPerSlot
         message.clock_weight = UInt32(clamping: hello.clockWeight + 1)
         BumpArena.withTemporary { arena in
-            let member = Peercache__Member(MemberClaim(Member(hello.record, status: .alive), withRecord: true), in: arena)
+            let member = Peercache__Member(MemberUpdate(Member(hello.record, status: .alive), withRecord: true), in: arena)
             (_, message.member) = arena.repeated([member])
             pack(&message, field: 6, append)
         }

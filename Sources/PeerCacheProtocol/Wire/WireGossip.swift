@@ -14,7 +14,7 @@ extension WireEncoder {
         case .relay(let sequence, let target, let updates):
             (message.id_high, message.id_low) = (target.high, target.low)
             pack(&message, 6, sequence, 0, updates, append)
-        case .claims(let placement, let updates): pack(&message, 7, 0, placement, updates, append)
+        case .updates(let placement, let updates): pack(&message, 7, 0, placement, updates, append)
         case .accusation(let accusation):
             message.kind = 8
             (message.id_high, message.id_low) = (accusation.subject.high, accusation.subject.low)
@@ -33,7 +33,7 @@ extension WireEncoder {
             pack(&message, words: ids.flatMap { [$0.high, $0.low] }, append)
         case .sync(let members):
             message.kind = 2
-            pack(&message, members: members.map { MemberClaim($0, withRecord: true) }, append)
+            pack(&message, members: members.map { MemberUpdate($0, withRecord: true) }, append)
         case .unreachable(let address):
             (message.kind, message.port) = (13, UInt32(address.port))
             var host = address.host
@@ -45,7 +45,7 @@ extension WireEncoder {
     }
 
     private static func pack(
-        _ message: inout Peercache__Gossip, _ kind: UInt32, _ sequence: UInt64, _ placement: UInt64, _ updates: [MemberClaim],
+        _ message: inout Peercache__Gossip, _ kind: UInt32, _ sequence: UInt64, _ placement: UInt64, _ updates: [MemberUpdate],
         _ append: Append
     ) {
         (message.kind, message.sequence, message.digest) = (kind, sequence, placement)
@@ -62,7 +62,7 @@ extension WireEncoder {
     }
 
     private static func pack(
-        _ message: inout Peercache__Gossip, members: [MemberClaim] = [], words: [UInt64] = [], states: [UInt64] = [], _ append: Append
+        _ message: inout Peercache__Gossip, members: [MemberUpdate] = [], words: [UInt64] = [], states: [UInt64] = [], _ append: Append
     ) {
         BumpArena.withTemporary { arena in
             (message.n_members, message.members) = arena.messages(members.map { Peercache__Member($0, in: arena) })
@@ -81,11 +81,11 @@ extension WireDecoder {
         let words = UnsafeBufferPointer(start: message.words, count: message.n_words)
         switch message.kind {
         case 2: return .sync(try elements(message.members, message.n_members).map { raw throws(WireError) in try Member(raw) })
-        case 3: return .ping(sequence: message.sequence, placement: message.digest, claims: try claims(message))
-        case 4: return .ack(sequence: message.sequence, placement: message.digest, claims: try claims(message))
-        case 5: return .nack(sequence: message.sequence, claims: try claims(message))
-        case 6: return .relay(sequence: message.sequence, target: id, claims: try claims(message))
-        case 7: return .claims(placement: message.digest, try claims(message))
+        case 3: return .ping(sequence: message.sequence, placement: message.digest, updates: try claims(message))
+        case 4: return .ack(sequence: message.sequence, placement: message.digest, updates: try claims(message))
+        case 5: return .nack(sequence: message.sequence, updates: try claims(message))
+        case 6: return .relay(sequence: message.sequence, target: id, updates: try claims(message))
+        case 7: return .updates(placement: message.digest, try claims(message))
         case 8:
             // Ignore an unknown step from a newer version.
             guard let step = message.step.checkedDecrement.flatMap(Accusation.Step.init(rawValue:)) else { return nil }
@@ -106,8 +106,8 @@ extension WireDecoder {
         }
     }
 
-    private static func claims(_ message: Peercache__Gossip) throws(WireError) -> [MemberClaim] {
-        try elements(message.members, message.n_members).map { raw throws(WireError) in try MemberClaim(raw) }
+    private static func claims(_ message: Peercache__Gossip) throws(WireError) -> [MemberUpdate] {
+        try elements(message.members, message.n_members).map { raw throws(WireError) in try MemberUpdate(raw) }
     }
 
     private static func ids(_ words: Slice<UnsafeBufferPointer<UInt64>>) throws(WireError) -> [PeerID] {

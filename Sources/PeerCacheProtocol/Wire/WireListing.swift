@@ -15,15 +15,15 @@ package struct WireListing: Hashable, Sendable {
     package init(next: Int, slots: SlotSet = SlotSet(), keys: [UInt8] = []) { (self.next, self.slots, self.keys) = (next, slots, keys) }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
-        self = try PageReader.unpack(bytes, peercache__listing__init) { message throws(WireError) in
+        self = try PayloadDecoder.unpack(bytes, peercache__listing__init) { message throws(WireError) in
             guard message.next <= UInt32(BucketIndex.count) else { throw .undecodable }
             return WireListing(
-                next: Int(message.next), slots: try PageReader.slots(message.slots), keys: Array(UnsafeRawBufferPointer(message.keys)))
+                next: Int(message.next), slots: try PayloadDecoder.slots(message.slots), keys: Array(UnsafeRawBufferPointer(message.keys)))
         }
     }
 
     package var bytes: [UInt8] {
-        PageWriter.packed(peercache__listing__init) { message, arena in
+        PayloadEncoder.packed(peercache__listing__init) { message, arena in
             (message.next, message.slots, message.keys) = (UInt32(clamping: next), arena.data(slots.bytes), arena.data(keys))
         }
     }

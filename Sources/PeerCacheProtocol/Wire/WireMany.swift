@@ -71,7 +71,7 @@ package struct WirePairs: Sequence, IteratorProtocol {
 /// The result for one key in a `getMany` response. The caller requests keys that have no item individually.
 package struct WireItem: Hashable, Sendable {
     /// The metadata that a near-cache entry needs.
-    package struct Life: Hashable, Sendable {
+    package struct NearCacheMetadata: Hashable, Sendable {
         package var stamp: Stamp
         package var ttlMilliseconds: UInt64?
         /// Peers of commit a5176cb cannot read an item that has tags.
@@ -86,7 +86,7 @@ package struct WireItem: Hashable, Sendable {
     package let index: Int
     /// The value's range within the response's payload, or `nil` if the key has no value.
     package let value: Range<Int>?
-    package let life: Life?
+    package let metadata: NearCacheMetadata?
     /// Whether the owner has neither a value nor a loader. The caller may be able to load the key itself.
     package var isUnloaded = false
 }
@@ -95,7 +95,7 @@ package struct WireItem: Hashable, Sendable {
 /// value's length (4). For the near cache, the time to live (8), clock (8) and origin (4) follow, and then any tags, preceded by their
 /// length (2). The value comes last. All numbers are little-endian.
 package struct WireItems: Sequence, IteratorProtocol {
-    private enum Kind: UInt16 { case absent = 0, value = 1, valueWithLife = 2, unloaded = 3, valueWithTags = 4 }
+    private enum Kind: UInt16 { case absent = 0, value = 1, valueWithMetadata = 2, unloaded = 3, valueWithTags = 4 }
 
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
@@ -106,9 +106,9 @@ package struct WireItems: Sequence, IteratorProtocol {
     package mutating func next() -> WireItem? {
         guard let head: UInt64 = number(), let kind = Kind(rawValue: UInt16(truncatingIfNeeded: head >> 16)) else { return nil }
         let index = Int(head & 0xFFFF), count = Int(head >> 32)
-        if kind == .absent || kind == .unloaded { return WireItem(index: index, value: nil, life: nil, isUnloaded: kind == .unloaded) }
-        var metadata: WireItem.Life?
-        if kind == .valueWithLife || kind == .valueWithTags {
+        if kind == .absent || kind == .unloaded { return WireItem(index: index, value: nil, metadata: nil, isUnloaded: kind == .unloaded) }
+        var metadata: WireItem.NearCacheMetadata?
+        if kind == .valueWithMetadata || kind == .valueWithTags {
             guard let ttl: UInt64 = number(), let clock: UInt64 = number(), let origin: UInt32 = number() else { return nil }
             metadata = .init(stamp: Stamp(clock: clock, origin: origin), ttlMilliseconds: WireDecoder.ttl(ttl))
         }
@@ -121,7 +121,7 @@ package struct WireItems: Sequence, IteratorProtocol {
         }
         guard count <= bytes.count - position else { return nil }
         defer { position += count }
-        return WireItem(index: index, value: position..<position + count, life: metadata)
+        return WireItem(index: index, value: position..<position + count, metadata: metadata)
     }
 
     private mutating func number<Number: FixedWidthInteger>() -> Number? {
@@ -139,8 +139,11 @@ package struct WireItems: Sequence, IteratorProtocol {
     /// Appends the item for a miss in a cache that has no loader.
     package static func append(unloaded index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .unloaded, 0)) }
 
-    package static func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.Life?, to bytes: inout [UInt8]) {
-        bytes.append(littleEndian: head(index, metadata.map { $0.tags.isEmpty ? .valueWithLife : .valueWithTags } ?? .value, value.count))
+    package static func append(
+        _ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.NearCacheMetadata?, to bytes: inout [UInt8]
+    ) {
+        bytes.append(
+            littleEndian: head(index, metadata.map { $0.tags.isEmpty ? .valueWithMetadata : .valueWithTags } ?? .value, value.count))
         if let metadata {
             bytes.append(littleEndian: WireEncoder.encoded(metadata.ttlMilliseconds))
             bytes.append(littleEndian: metadata.stamp.clock)

@@ -5,12 +5,12 @@ internal import PeerCacheMembership
 
 extension Peercache__Member {
     /// Encodes a membership claim, storing its strings in the arena. If the claim has no record, the record's fields stay empty.
-    init(_ update: MemberClaim, in arena: BumpArena) {
+    init(_ update: MemberUpdate, in arena: BumpArena) {
         self = empty(peercache__member__init)
         (id_high, id_low) = (update.id.high, update.id.low)
         incarnation = update.incarnation
         status = UInt32(update.status.rawValue)
-        hlc = update.content
+        hlc = update.recordTimestamp
         cause = update.cause.map { UInt32($0.rawValue) + 1 } ?? 0
         since = update.since
         accuser = update.accuser
@@ -67,7 +67,7 @@ extension Member {
     }
 }
 
-extension MemberClaim {
+extension MemberUpdate {
     /// Decodes a membership claim. It includes a full record only if the host is set.
     init(_ message: Peercache__Member) throws(WireError) {
         let hasRecord = message.host.len > 0

@@ -3,7 +3,7 @@ internal import CProtobufC
 package import PeerCacheCore
 package import PeerCacheStore
 
-extension PageWriter {
+extension PayloadEncoder {
     package static func seal(_ seal: Seal, _ scheme: QuorumScheme) -> [UInt8] {
         packed(peercache__seal__init) { message, arena in
             (message.copies, message.read_from, message.acked_by) = (UInt32(scheme.copies), UInt32(scheme.readFrom), UInt32(scheme.ackedBy))
@@ -14,21 +14,23 @@ extension PageWriter {
         }
     }
 
-    package static func sealAnswer(_ response: SealAnswer, floors: [(cache: [UInt8], floor: Stamp)], tags: [TagRemoval] = []) -> [UInt8] {
+    package static func sealAnswer(
+        _ response: SealResponse, clearWatermarks: [(cache: [UInt8], floor: Stamp)], tags: [LegacyTagRemoval] = []
+    ) -> [UInt8] {
         packed(peercache__seal_answer__init) { message, arena in
             (message.voting, message.empty) = (arena.data(response.voting.bytes), arena.data(response.empty.bytes))
             (message.founded, message.founding) = (arena.data(response.founded.bytes), arena.data(response.founding.bytes))
             message.since = response.since
             message.tag_removals = arena.data(bytes(tags))
             (message.n_lists, message.lists) = arena.messages(response.lists.map { openList($0, arena) })
-            (message.n_forgotten, message.forgotten) = arena.messages(ownerships(response.forgotten, arena))
-            (message.n_floors, message.floors) = arena.messages(cacheFloors(floors, arena))
+            (message.n_forgotten, message.forgotten) = arena.messages(ownerships(response.discardTimes, arena))
+            (message.n_floors, message.floors) = arena.messages(cacheWatermarks(clearWatermarks, arena))
         }
     }
 
     private static func openList(_ open: OpenList, _ arena: BumpArena) -> Peercache__OpenList {
         var message = empty(peercache__open_list__init)
-        (message.entered, message.since) = (open.list.entered, open.list.since)
+        (message.entered, message.since) = (open.list.adoptedAt, open.list.since)
         (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap { [$0.high, $0.low] })
         (message.n_voted, message.voted) = arena.repeated(open.list.voted)
         (message.n_closers, message.closers) = arena.repeated(open.list.closers)
@@ -38,7 +40,7 @@ extension PageWriter {
     }
 }
 
-extension PageReader {
+extension PayloadDecoder {
     /// The maximum number of voter lists per message.
     private static let listsMax = 4_096
 
@@ -53,19 +55,20 @@ extension PageReader {
         }
     }
 
-    /// Decodes the response to a seal. The closures are called as in ``claimAnswer(_:floor:tags:)``.
+    /// Decodes the response to a seal. The closures are called as in ``reportResponse(_:clearWatermark:tags:)``.
     package static func sealAnswer(
-        _ bytes: UnsafeRawBufferPointer, floor: (UnsafeRawBufferPointer, Stamp) -> Void, tags: ([TagRemoval]) -> Void = { _ in }
-    ) throws(WireError) -> SealAnswer {
+        _ bytes: UnsafeRawBufferPointer, clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void,
+        tags: ([LegacyTagRemoval]) -> Void = { _ in }
+    ) throws(WireError) -> SealResponse {
         try unpack(bytes, peercache__seal_answer__init) { message throws(WireError) in
-            try floors(message.floors, message.n_floors, floor)
+            try floors(message.floors, message.n_floors, clearWatermark)
             tags(try tagRemovals(message.tag_removals))
-            var response = SealAnswer(voting: try slots(message.voting), lists: try lists(message.lists, message.n_lists))
+            var response = SealResponse(voting: try slots(message.voting), lists: try lists(message.lists, message.n_lists))
             response.founded = try slots(message.founded)
             response.founding = try slots(message.founding)
             response.empty = try slots(message.empty)
             response.since = message.since
-            response.forgotten = try times(message.forgotten, message.n_forgotten)
+            response.discardTimes = try times(message.forgotten, message.n_forgotten)
             return response
         }
     }
@@ -86,7 +89,7 @@ extension PageReader {
             guard Set(voters).count == voters.count, Set(voted).count == voted.count else { throw .undecodable }
             let slots = try all(raw.slots, raw.n_slots) { Slot(index: $0) }
             let list = VoterList(
-                voters: voters, since: raw.since, entered: raw.entered, voted: voted,
+                voters: voters, since: raw.since, adoptedAt: raw.entered, voted: voted,
                 votedAt: Array(UnsafeBufferPointer(start: raw.voted_at, count: raw.n_voted_at)),
                 closers: Array(UnsafeBufferPointer(start: raw.closers, count: raw.n_closers)))
             return OpenList(list: list, slots: slots)

@@ -15,7 +15,7 @@ package struct WireTagRemovals: Hashable, Sendable {
     package init(records: [TagRemovalRecord], recipients: [UInt32] = []) { (self.records, self.recipients) = (records, recipients) }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
-        self = try PageReader.unpack(bytes, peercache__tag_removals__init) { message throws(WireError) in
+        self = try PayloadDecoder.unpack(bytes, peercache__tag_removals__init) { message throws(WireError) in
             guard message.n_tags <= Self.countMax, message.n_recipients <= WireLimits.membersMax else { throw .tooManyItems }
             guard message.n_tags == message.n_clocks else { throw .undecodable }
             let tags = UnsafeBufferPointer(start: message.tags, count: message.n_tags)
@@ -27,7 +27,7 @@ package struct WireTagRemovals: Hashable, Sendable {
     }
 
     package var bytes: [UInt8] {
-        PageWriter.packed(peercache__tag_removals__init) { message, arena in
+        PayloadEncoder.packed(peercache__tag_removals__init) { message, arena in
             (message.n_tags, message.tags) = arena.repeated(records.map(\.tag.rawValue))
             (message.n_clocks, message.clocks) = arena.repeated(records.map(\.clock))
             (message.n_recipients, message.recipients) = arena.repeated(recipients)

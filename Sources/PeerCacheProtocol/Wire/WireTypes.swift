@@ -21,13 +21,13 @@ package enum RequestKind: UInt32, Sendable {
     case clearCache = 7
     /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
-    /// Asks for a report on slots that the sender owns, gains or has lost under `placement`. It sends a `Claim` and gets a `ClaimAnswer`.
+    /// Asks for a report on slots that the sender owns, gains or has lost under `placement`. It sends a `Claim` and gets a `ReportResponse`.
     case claim = 9
     /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `Page`.
     case pull = 10
     /// Asks which buckets differ. The payload is a `Compare`, and the response is a `Compare` that lists only the differing buckets.
     case compare = 11
-    /// Asks a voter of strict caches to leave all earlier placements. The payload is a `Seal`, and the response is a `SealAnswer`.
+    /// Asks a voter of strict caches to leave all earlier placements. The payload is a `Seal`, and the response is a `SealResponse`.
     case seal = 12
     /// Reads a key of a strict cache from one voter under `placement`.
     case read = 13
@@ -48,7 +48,7 @@ package enum RequestKind: UInt32, Sendable {
     case introduce = 28
     /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
     case status = 30
-    /// Removes a key that another region has written, unless its value matches `digest`, which is zero for a removal. With `guardStamp`, it
+    /// Removes a key that another region has written, unless its value matches `digest`, which is zero for a removal. With `expectedStamp`, it
     /// instead stores the value if the latest known stamp is unchanged, or, without a value, reports whether one would be stored.
     case outdate = 31
     /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
@@ -67,17 +67,17 @@ package enum RequestKind: UInt32, Sendable {
     case noteReads = 51
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
-    /// Locks and reads keys for the transaction `turn`, or only reads them if `turn` is zero. The payload is a ``WireKeys``,
+    /// Locks and reads keys for the transaction `updateLock`, or only reads them if `updateLock` is zero. The payload is a ``WireKeys``,
     /// `ttlMilliseconds` is the caller's timeout, and the flags are `value` and `readOnly`. The response is a `LockReply` for a prefix of
     /// the keys.
     case lock = 80
-    /// Releases the locks of the transaction `turn`. The payload is a ``WireKeys``.
+    /// Releases the locks of the transaction `updateLock`. The payload is a ``WireKeys``.
     case unlock = 81
-    /// Responds with `overtaken` if one of the ``WireKeys`` is locked for writing, or has been written since `guardStamp`.
+    /// Responds with `overtaken` if one of the ``WireKeys`` is locked for writing, or has been written since `expectedStamp`.
     case validate = 82
 
     /// Whether the request's payload is an application value.
-    package var bringsValue: Bool {
+    package var carriesValue: Bool {
         switch self {
         case .set, .apply, .store, .fill, .change: true
         default: false
@@ -100,7 +100,7 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let fill = RequestFlags(rawValue: 4)
     /// With `fallback`, the sender is fetching the slot and wants any entry, or the stamp of a dropped or removed one. For `pull`, the
     /// transfer is for primary-backup caches, so slots that are stored only for strict caches count as absent.
-    package static let gathering = RequestFlags(rawValue: 8)
+    package static let transfer = RequestFlags(rawValue: 8)
     /// For `read` and `lock`, the response should include the value.
     package static let value = RequestFlags(rawValue: 16)
     /// For `get`, `getMany` and `set`, the caller wants to keep a near-cache entry, provided that it will receive invalidations.
@@ -118,23 +118,23 @@ package struct RequestFlags: OptionSet, Sendable {
     /// For `fill`, the loader threw and the payload describes the error. With `tombstone`, the caller has abandoned the load.
     package static let failed = RequestFlags(rawValue: 1 << 22)
     /// For `change`, the new value keeps the expiry of the old one.
-    package static let sameEnd = RequestFlags(rawValue: 1 << 24)
+    package static let keepExpiry = RequestFlags(rawValue: 1 << 24)
     /// For `look`, the caller lost a conflict and waits for the key's update lock. For `change`, it releases the lock without writing.
-    package static let turn = RequestFlags(rawValue: 1 << 25)
+    package static let updateLock = RequestFlags(rawValue: 1 << 25)
     /// For `read`, `get` and `look`, include the value's tags. Only peers of commit a5176cb need this, because newer ones always do.
     package static let tags = RequestFlags(rawValue: 1 << 26)
     /// Like `loads`, but applies only if the owner has no loader.
     package static let mayLoad = RequestFlags(rawValue: 1 << 27)
     /// For `change`, the new value keeps the tags of the old one.
-    package static let sameTags = RequestFlags(rawValue: 1 << 28)
+    package static let keepTags = RequestFlags(rawValue: 1 << 28)
     /// For `clearCache`, the request comes from another region, which notifies the remaining regions itself.
-    package static let elsewhere = RequestFlags(rawValue: 1 << 29)
+    package static let fromRegion = RequestFlags(rawValue: 1 << 29)
     /// For `look`, no write follows, so the caller does not wait for the update lock. An older owner may still grant it one.
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// All flags that this version knows.
     package static let all: RequestFlags = [
-        .fallback, .tombstone, .fill, .gathering, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-        .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere, .readOnly,
+        .fallback, .tombstone, .fill, .transfer, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
+        .keepExpiry, .updateLock, .tags, .mayLoad, .keepTags, .fromRegion, .readOnly,
     ]
 }
 
@@ -189,7 +189,7 @@ package enum WireLimits {
     package static let chunkBytes = 256 * 1024
     package static let keyBytesMax = 1024
     /// Callers stop waiting for a peer that has been unresponsive for this long, even if their deadline is later.
-    package static let silentMilliseconds: UInt64 = 2_500
+    package static let unresponsiveMilliseconds: UInt64 = 2_500
     package static let cacheNameBytesMax = 128
     package static let messageBytesMax = 1024
     /// A larger trace context is omitted by the sender and ignored by the receiver.
@@ -227,14 +227,14 @@ package struct WireRequest {
     package var stamp = Stamp.zero
     /// For `change`, `outdate` and `validate`, the stamp to compare with. For `set`, `remove` and `setMany`, the time at which the caller's
     /// last unanswered write began.
-    package var guardStamp = Stamp.zero
+    package var expectedStamp = Stamp.zero
     package var flags = RequestFlags.none
     /// The size of a value that follows in chunks, or zero if the value is inline.
     package var chunkedBytes: UInt64 = 0
     /// The digest of the sender's placement.
     package var placement: UInt64 = 0
     /// For `change`, the update lock token from `look`. It shares the `placement` field, where peers of commit a5176cb expect it.
-    package var turn: UInt64 {
+    package var updateLock: UInt64 {
         get { placement }
         set { placement = newValue }
     }
@@ -264,7 +264,7 @@ package struct WireRequest {
     package var limitMilliseconds: UInt64 {
         guard deadlineMilliseconds > 0, stamp.clock > 0 else { return .max }
         let deadline = UInt64(deadlineMilliseconds)
-        return stamp.milliseconds + (value.count > WireLimits.chunkBytes ? deadline : min(deadline, WireLimits.silentMilliseconds))
+        return stamp.milliseconds + (value.count > WireLimits.chunkBytes ? deadline : min(deadline, WireLimits.unresponsiveMilliseconds))
     }
 
     package init(kind: RequestKind, cache: UnsafeRawBufferPointer) {
@@ -286,19 +286,19 @@ package struct WireResponse {
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
     package var near: UInt64 = 0
     /// For `look`, the caller's update lock token, if it has one. It shares the `near` field, where peers of commit a5176cb expect it.
-    package var turn: UInt64 {
+    package var updateLock: UInt64 {
         get { near }
         set { near = newValue }
     }
     /// For `outdate`, whether the key may have been written in the receiver's region too. It shares the `near` field.
-    package var isUnsure: Bool {
+    package var mayHaveCompetingWrite: Bool {
         get { near != 0 }
         set { near = newValue ? 1 : 0 }
     }
     /// For the status `load`, the caller's lease to load the key.
     package var lease: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
-    package var copiedThrough: UInt64 = 0
+    package var replicatedThrough: UInt64 = 0
     /// Why the key was not cached when the request arrived, even if `get` then loaded it. If `inspect` finds no value, `ttlMilliseconds` is
     /// the time since the value was dropped, and `stamp` is that of its removal.
     package var miss: WireMiss?
@@ -364,7 +364,7 @@ package enum WireMessage {
     case response(WireResponse)
     case chunk(id: UInt64, isResponse: Bool, bytes: UnsafeRawBufferPointer)
     /// The sender acknowledges this many chunks.
-    case taken(chunks: Int)
+    case chunksAcknowledged(chunks: Int)
     case cancel(id: UInt64)
     case invalidation(WireInvalidation)
     case gossip(GossipMessage)

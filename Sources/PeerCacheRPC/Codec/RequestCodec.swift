@@ -42,7 +42,7 @@ extension Request {
         func set(_ flag: RequestFlags, if condition: Bool = true) { if condition { wire.flags.formUnion(flag) } }
         func set(_ scope: RemovalScope) {
             wire.placement = scope.placement
-            set(.elsewhere, if: scope.isFromRegion)
+            set(.fromRegion, if: scope.isFromRegion)
         }
         switch self {
         case .get(let loader, let known, let keepsNear):
@@ -54,32 +54,32 @@ extension Request {
             set(.near, if: keepsNear)
         case .getFromReplica(let allowsExpired): wire.flags = allowsExpired ? [.fallback, .expired] : .fallback
         case .fetch(let allowsExpired, let onlyIfSmall):
-            wire.flags = [.fallback, .gathering, .tags]
+            wire.flags = [.fallback, .transfer, .tags]
             set(.expired, if: allowsExpired)
             set(.small, if: onlyIfSmall)
         case .refresh(let stamp): (wire.stamp, wire.flags) = (stamp, .refresh)
         case .endLease(let lease, let replaced, let outcome):
             (wire.kind, wire.lease, wire.stamp) = (.fill, lease, replaced)
-            set(.unstored, if: outcome == .unstored || outcome == .tooLong)
+            set(.unstored, if: outcome == .unstored || outcome == .tooLarge)
             set(.failed, if: outcome != .loaded && outcome != .unstored)
         case .inspect: wire.kind = .inspect
         case .listKeys(let placement): (wire.kind, wire.placement) = (.keys, placement)
         case .write(let begun, let fence, let keepsNear):
-            (wire.kind, wire.stamp, wire.guardStamp) = (isRemoval ? .remove : .set, begun, fence)
+            (wire.kind, wire.stamp, wire.expectedStamp) = (isRemoval ? .remove : .set, begun, fence)
             set(.near, if: keepsNear && !isRemoval)
         case .writeMany(let begun, let fence, let ttl, let jitter, let isRemoval):
-            (wire.kind, wire.stamp, wire.guardStamp, wire.ttl, wire.jitter) = (.setMany, begun, fence, ttl, jitter)
+            (wire.kind, wire.stamp, wire.expectedStamp, wire.ttl, wire.jitter) = (.setMany, begun, fence, ttl, jitter)
             set(.tombstone, if: isRemoval)
         case .removeOlder(let stamp): (wire.kind, wire.stamp) = (.removeOlder, stamp)
-        case .look(let isReadOnly, let wantsTurn):
+        case .readForUpdate(let isReadOnly, let wantsTurn):
             wire.kind = .look
             set(.readOnly, if: isReadOnly)
-            set(.turn, if: wantsTurn)
-        case .change(let begun, let expected, let lockToken, let preserved):
-            (wire.kind, wire.stamp, wire.guardStamp, wire.turn) = (.change, begun, expected, lockToken)
-            set(.sameEnd, if: preserved.contains(.end))
-            set(.sameTags, if: preserved.contains(.tags))
-        case .endTurn(let lockToken): (wire.kind, wire.turn, wire.flags) = (.change, lockToken, .turn)
+            set(.updateLock, if: wantsTurn)
+        case .compareAndSet(let begun, let expected, let lockToken, let preserved):
+            (wire.kind, wire.stamp, wire.expectedStamp, wire.updateLock) = (.change, begun, expected, lockToken)
+            set(.keepExpiry, if: preserved.contains(.expiry))
+            set(.keepTags, if: preserved.contains(.tags))
+        case .releaseUpdateLock(let lockToken): (wire.kind, wire.updateLock, wire.flags) = (.change, lockToken, .updateLock)
         case .clear(let stamp, let scope), .removeLegacyTags(_, let stamp, let scope):
             (wire.kind, wire.stamp) = (.clearCache, stamp)
             set(scope)
@@ -87,16 +87,16 @@ extension Request {
             wire.kind = .removeTags
             set(scope)
         case .replicate(let stamp): (wire.kind, wire.stamp) = (.apply, stamp)
-        case .noteReads: wire.kind = .noteReads
+        case .reportReads: wire.kind = .noteReads
         case .readClock: wire.kind = .readClock
         case .renewLease: wire.kind = .renewLease
-        case .claim(let placement): (wire.kind, wire.placement) = (.claim, placement)
+        case .slotReport(let placement): (wire.kind, wire.placement) = (.claim, placement)
         case .pull(let isTakeover, let allowsExpired, let since, let placement):
             (wire.kind, wire.stamp, wire.placement) = (.pull, Stamp(clock: since, origin: 0), placement)
-            set(.gathering, if: isTakeover)
+            set(.transfer, if: isTakeover)
             set(.expired, if: allowsExpired)
         case .compare: wire.kind = .compare
-        case .introduce: wire.kind = .introduce
+        case .announceCaches: wire.kind = .introduce
         case .status: wire.kind = .status
         case .compareEverywhere(let stamp, let placement): (wire.kind, wire.stamp, wire.placement) = (.everywhere, stamp, placement)
         case .quorumRead(let scheme, let placement, let value):
@@ -107,14 +107,14 @@ extension Request {
             (wire.kind, wire.scheme, wire.placement, wire.stamp) = (.store, scheme?.code ?? 0, placement, stamp)
         case .seal(let placement): (wire.kind, wire.placement) = (.seal, placement)
         case .lock(let token, let wait, let isReadOnly, let wantsValues, let scheme):
-            (wire.kind, wire.turn, wire.ttlMilliseconds, wire.scheme) = (.lock, token, wait, scheme?.code ?? 0)
+            (wire.kind, wire.updateLock, wire.ttlMilliseconds, wire.scheme) = (.lock, token, wait, scheme?.code ?? 0)
             set(.readOnly, if: isReadOnly)
             set(.value, if: wantsValues)
-        case .unlock(let token): (wire.kind, wire.turn) = (.unlock, token)
-        case .validate(let stamp): (wire.kind, wire.guardStamp) = (.validate, stamp)
-        case .outdate(let digest, let expected): (wire.kind, wire.digest, wire.guardStamp) = (.outdate, digest, expected)
-        case .outdateBuckets(let placement): (wire.kind, wire.placement) = (.outdateBuckets, placement)
-        case .owe: wire.kind = .owe
+        case .unlock(let token): (wire.kind, wire.updateLock) = (.unlock, token)
+        case .validate(let stamp): (wire.kind, wire.expectedStamp) = (.validate, stamp)
+        case .invalidateFromRegion(let digest, let expected): (wire.kind, wire.digest, wire.expectedStamp) = (.outdate, digest, expected)
+        case .invalidateBuckets(let placement): (wire.kind, wire.placement) = (.outdateBuckets, placement)
+        case .handOffDirtyBuckets: wire.kind = .owe
         }
         return wire
     }
@@ -123,11 +123,11 @@ extension Request {
         func has(_ flag: RequestFlags) -> Bool { wire.flags.contains(flag) }
         // Observers do not receive invalidations, so they must not keep near-cache entries.
         let keepsNear = has(.near) && role == .peer
-        var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.elsewhere)) }
+        var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.fromRegion)) }
         var scheme: QuorumScheme? { QuorumScheme(code: wire.scheme) }
         self =
             switch wire.kind {
-            case .get where has(.fallback) && has(.gathering): .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
+            case .get where has(.fallback) && has(.transfer): .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
             case .get where has(.fallback): .getFromReplica(allowsExpired: has(.expired))
             case .get where has(.refresh): .refresh(above: wire.stamp)
             case .get:
@@ -136,30 +136,31 @@ extension Request {
                 )
             case .getMany: .getMany(keepsNear: keepsNear)
             case .fill where !has(.failed): .endLease(wire.lease, replacing: wire.stamp, has(.unstored) ? .unstored : .loaded)
-            case .fill: .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLong : .abandoned)
+            case .fill: .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLarge : .abandoned)
             case .inspect: .inspect
             case .keys: .listKeys(placement: wire.placement)
-            case .set, .remove: .write(begun: wire.stamp, fence: wire.guardStamp, keepsNear: keepsNear)
+            case .set, .remove: .write(begun: wire.stamp, fence: wire.expectedStamp, keepsNear: keepsNear)
             case .setMany:
-                .writeMany(begun: wire.stamp, fence: wire.guardStamp, ttl: wire.ttl, jitter: wire.jitter, isRemoval: has(.tombstone))
+                .writeMany(begun: wire.stamp, fence: wire.expectedStamp, ttl: wire.ttl, jitter: wire.jitter, isRemoval: has(.tombstone))
             case .removeOlder: .removeOlder(than: wire.stamp)
-            case .look: .look(isReadOnly: has(.readOnly), wantsTurn: has(.turn))
-            case .change where has(.turn): .endTurn(wire.turn)
+            case .look: .readForUpdate(isReadOnly: has(.readOnly), wantsUpdateLock: has(.updateLock))
+            case .change where has(.updateLock): .releaseUpdateLock(wire.updateLock)
             case .change:
-                .change(
-                    begun: wire.stamp, expected: wire.guardStamp, turn: wire.turn,
-                    keeps: Change.Kept(rawValue: 0).union(has(.sameEnd) ? .end : []).union(has(.sameTags) ? .tags : []))
+                .compareAndSet(
+                    begun: wire.stamp, expected: wire.expectedStamp, updateLock: wire.updateLock,
+                    preserving: UpdateAction.PreservedAttributes(rawValue: 0).union(has(.keepExpiry) ? .expiry : []).union(
+                        has(.keepTags) ? .tags : []))
             case .clearCache where wire.tags.isEmpty: .clear(upTo: wire.stamp, scope)
             case .clearCache: .removeLegacyTags(ValueTags(wire.tags) ?? .empty, upTo: wire.stamp, scope)
             case .removeTags: .removeTags(scope)
             case .apply: .replicate(wire.stamp)
-            case .noteReads: .noteReads
+            case .noteReads: .reportReads
             case .readClock: .readClock
             case .renewLease: .renewLease
-            case .claim: .claim(placement: wire.placement)
-            case .pull: .pull(isTakeover: has(.gathering), allowsExpired: has(.expired), since: wire.stamp.clock, placement: wire.placement)
+            case .claim: .slotReport(placement: wire.placement)
+            case .pull: .pull(isTakeover: has(.transfer), allowsExpired: has(.expired), since: wire.stamp.clock, placement: wire.placement)
             case .compare: .compare
-            case .introduce: .introduce
+            case .introduce: .announceCaches
             case .status: .status
             case .everywhere: .compareEverywhere(wire.stamp, placement: wire.placement)
             case .read: .quorumRead(scheme, placement: wire.placement, value: !has(.value) ? .none : has(.small) ? .ifSmall : .always)
@@ -167,13 +168,14 @@ extension Request {
             case .seal: .seal(placement: wire.placement)
             case .lock:
                 .lock(
-                    token: wire.turn, waitMilliseconds: wire.ttlMilliseconds ?? 0, isReadOnly: has(.readOnly), wantsValues: has(.value),
+                    token: wire.updateLock, waitMilliseconds: wire.ttlMilliseconds ?? 0, isReadOnly: has(.readOnly),
+                    wantsValues: has(.value),
                     scheme: scheme)
-            case .unlock: .unlock(token: wire.turn)
-            case .validate: .validate(since: wire.guardStamp)
-            case .outdate: .outdate(digest: wire.digest, expected: wire.guardStamp)
-            case .outdateBuckets: .outdateBuckets(placement: wire.placement)
-            case .owe: .owe
+            case .unlock: .unlock(token: wire.updateLock)
+            case .validate: .validate(since: wire.expectedStamp)
+            case .outdate: .invalidateFromRegion(digest: wire.digest, expected: wire.expectedStamp)
+            case .outdateBuckets: .invalidateBuckets(placement: wire.placement)
+            case .owe: .handOffDirtyBuckets
             }
     }
 }
@@ -184,7 +186,7 @@ extension ContentView {
             self = .value(wire.value, ttl: wire.ttl, wire.flags.contains(.fill) ? .fill : .explicit, tags: wire.tags)
         } else if wire.kind == .fill, let ttl = wire.ttl {
             self = .absence(ttl: ttl)
-        } else if wire.kind == .apply || wire.kind == .store, WireAbsence.isMeant(by: wire.value) {
+        } else if wire.kind == .apply || wire.kind == .store, WireAbsence.isAbsence(by: wire.value) {
             self = .absence(ttl: wire.ttl ?? .zero)
         } else {
             self = .tombstone(version: SourceVersion.read(wire.value))

@@ -7,8 +7,8 @@ extension Response {
     }
 
     private init(_ wire: PeerResponse, to kind: RequestKind) {
-        var found: Found {
-            Found(bytes: wire.value, stamp: wire.stamp, ttlMilliseconds: wire.ttlMilliseconds, source: .peer, tags: wire.tags)
+        var found: FoundValue {
+            FoundValue(bytes: wire.value, stamp: wire.stamp, ttlMilliseconds: wire.ttlMilliseconds, source: .peer, tags: wire.tags)
         }
         self =
             switch (wire.status, kind) {
@@ -16,17 +16,18 @@ extension Response {
             case (.ok, .getMany): .values(wire.value, nearNumber: wire.near)
             case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .change): .written(wire.stamp, nearNumber: wire.near)
             case (.ok, .setMany): .writtenMany(skipped: wire.value, firstStamp: wire.stamp)
-            case (.ok, .look): .look(Look(found: found, guardStamp: wire.stamp, turn: wire.near))
-            case (.absent, .look): .look(Look(found: nil, guardStamp: wire.stamp, turn: wire.near))
+            case (.ok, .look): .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.near))
+            case (.absent, .look): .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.near))
             case (.ok, .inspect): .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
             case (.absent, .inspect): .inspected(.missing(wire.miss, millisecondsAgo: wire.ttlMilliseconds, removal: wire.stamp))
             case (.ok, .readClock): .clock(copiedThrough: wire.copiedThrough)
-            case (.ok, .outdate): .outdated(known: wire.stamp, isUnsure: wire.near != 0)
+            case (.ok, .outdate): .invalidated(known: wire.stamp, mayConflict: wire.near != 0)
             case (.ok, .everywhere): .everywhere(wire.value, wire.stamp, schema: wire.sourceVersion)
             case (.ok, .keys), (.ok, .claim), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock): .body(wire.value)
-            case (.absent, .read): .vote(.init(guardStamp: wire.stamp, isHeld: false))
+            case (.absent, .read): .vote(.init(latestKnownStamp: wire.stamp, hasEntry: false))
             case (.held, .read), (.removed, .read):
-                .vote(.init(guardStamp: wire.stamp, isHeld: true, isTombstone: wire.status == .removed, version: wire.sourceVersion))
+                .vote(
+                    .init(latestKnownStamp: wire.stamp, hasEntry: true, isTombstone: wire.status == .removed, version: wire.sourceVersion))
             case (.notOwner, _): .notOwner(placement: wire.placement)
             case (_, .apply), (_, .store): .applied(wire.status, wire.stamp)
             case (.ok, _): .ok
@@ -36,7 +37,7 @@ extension Response {
             case (.superseded, _): .superseded(wire.stamp)
             case (.loadFailed, _): .loadFailed(wire.message)
             case (.timedOut, _): .timedOut(wire.message)
-            default: .refused(wire.status)
+            default: .rejected(wire.status)
             }
     }
 }
@@ -50,18 +51,18 @@ package struct Reply: Sendable {
     /// Whether a value may be sent with unrequested tags. A peer running a5176cb would see a miss if they did not fit its format.
     package var acceptsTags: Bool { !connection.record.hasLegacyTags }
 
-    package func refuse(_ status: ResponseStatus) { send(.refused(status)) }
+    package func reject(_ status: ResponseStatus) { send(.rejected(status)) }
 
     /// Sends a response. A large value is sent in chunks, once the connection has buffer space for it.
     /// - Parameter hasRoom: Whether the caller has already reserved that space.
     package func send(_ response: Response, hasRoom: Bool = false) {
         guard id != 0, let status = response.status else { return }
         var wire = WireResponse(id: id, status: status), value: ByteBuffer?, tags = ValueTags.empty, text = ""
-        func put(_ found: Found) {
+        func put(_ found: FoundValue) {
             (value, tags, wire.stamp, wire.ttlMilliseconds) = (found.bytes, found.tags, found.stamp, found.ttlMilliseconds)
         }
         switch response {
-        case .ok, .refused, .unanswered: break
+        case .ok, .rejected, .unanswered: break
         case .body(let bytes): value = bytes
         case .value(let found, let number, let miss):
             put(found)
@@ -75,15 +76,15 @@ package struct Reply: Sendable {
             (wire.lease, wire.miss, wire.ttlMilliseconds) = (lease, miss, old.map { $0.ttlMilliseconds ?? .max - 1 })
         case .inspected(.stored(let stamp, let ttl)): (wire.stamp, wire.ttlMilliseconds) = (stamp, ttl)
         case .inspected(.missing(let miss, let age, let removal)): (wire.miss, wire.ttlMilliseconds, wire.stamp) = (miss, age, removal)
-        case .look(let versioned):
-            (wire.stamp, wire.near) = (versioned.guardStamp, versioned.turn)
+        case .versionedValue(let versioned):
+            (wire.stamp, wire.near) = (versioned.latestKnownStamp, versioned.updateLock)
             if let found = versioned.found { put(found) }
         case .written(let stamp, let number): (wire.stamp, wire.near) = (stamp, number)
         case .superseded(let stamp), .applied(_, let stamp): wire.stamp = stamp
         case .writtenMany(let skipped, let stamp): (value, wire.stamp) = (skipped, stamp)
-        case .clock(let clock): wire.copiedThrough = clock
-        case .vote(let vote): (wire.stamp, wire.sourceVersion) = (vote.guardStamp, vote.version)
-        case .outdated(let known, let mayConflict): (wire.stamp, wire.near) = (known, mayConflict ? 1 : 0)
+        case .clock(let clock): wire.replicatedThrough = clock
+        case .vote(let vote): (wire.stamp, wire.sourceVersion) = (vote.latestKnownStamp, vote.version)
+        case .invalidated(let known, let mayConflict): (wire.stamp, wire.near) = (known, mayConflict ? 1 : 0)
         case .everywhere(let bytes, let stamp, let schema): (value, wire.stamp, wire.sourceVersion) = (bytes, stamp, schema)
         case .notOwner(let placement): wire.placement = placement
         case .loadFailed(let message), .timedOut(let message): text = message
@@ -96,9 +97,9 @@ package struct Reply: Sendable {
         }
         let byteCount = value.readableBytes, isLarge = byteCount > WireLimits.chunkBytes
         guard hasRoom || !isLarge else {
-            return connection.whenRoom(for: byteCount, answering: id, isKept: true) {
+            return connection.reserve(for: byteCount, answering: id, isRetainedByQueue: true) {
                 send(response, hasRoom: true)
-                connection.giveBack(room: byteCount)
+                connection.releaseReservation(room: byteCount)
             }
         }
         tags.bytes.withUnsafeBytes { tags in

@@ -44,24 +44,24 @@ package enum ContentView {
 }
 
 /// The action that an update has decided to take on a key.
-package enum Change: Sendable {
+package enum UpdateAction: Sendable {
     case keep
-    /// - Parameter keeps: The attributes that the new value inherits from the stored one.
-    case write(Content, keeps: Kept = [])
+    /// - Parameter preserving: The attributes that the new value inherits from the stored one.
+    case write(Content, preserving: PreservedAttributes = [])
 
-    package struct Kept: OptionSet, Sendable {
+    package struct PreservedAttributes: OptionSet, Sendable {
         package let rawValue: UInt8
 
         /// The new value keeps the stored value's expiry time, regardless of its own TTL.
-        package static let end = Kept(rawValue: 1)
-        package static let tags = Kept(rawValue: 2)
+        package static let expiry = PreservedAttributes(rawValue: 1)
+        package static let tags = PreservedAttributes(rawValue: 2)
 
         package init(rawValue: UInt8) { self.rawValue = rawValue }
     }
 }
 
 /// The result of a successful read: an encoded value and its metadata.
-package struct Found: Sendable {
+package struct FoundValue: Sendable {
     package var bytes: ByteBuffer
     /// The boxed, decoded value, if it was loaded in this process.
     package var object: (any AnyObject & Sendable)?
@@ -85,7 +85,7 @@ package struct Found: Sendable {
     /// The remaining TTL as a duration, or `nil` if the value does not expire.
     package var ttl: Duration? { ttlMilliseconds.map(Duration.init(milliseconds:)) }
 
-    package func withTags(if isWanted: Bool) -> Found {
+    package func withTags(if isWanted: Bool) -> FoundValue {
         var found = self
         if !isWanted { found.tags = .empty }
         return found

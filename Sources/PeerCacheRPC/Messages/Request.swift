@@ -32,12 +32,12 @@ package enum Request: Sendable {
     case writeMany(begun: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool)
     /// Removes a key if it is older than a write that its previous owner has acknowledged. Returns `written`.
     case removeOlder(than: Stamp)
-    /// Reads a key without loading it, usually to update it. Returns `look`.
-    case look(isReadOnly: Bool, wantsTurn: Bool)
+    /// Reads a key without loading it, usually to update it. Returns `readForUpdate`.
+    case readForUpdate(isReadOnly: Bool, wantsUpdateLock: Bool)
     /// Stores the content if the key's latest stamp is still `expected`. Returns `written` or `superseded`.
-    case change(begun: Stamp, expected: Stamp, turn: UInt64, keeps: Change.Kept)
+    case compareAndSet(begun: Stamp, expected: Stamp, updateLock: UInt64, preserving: UpdateAction.PreservedAttributes)
     /// Releases an update lock without writing. There is no response.
-    case endTurn(UInt64)
+    case releaseUpdateLock(UInt64)
     /// Removes all of the cache's entries up to a stamp. Returns `ok`.
     case clear(upTo: Stamp, RemovalScope)
     /// Applies the ``WireTagRemovals`` of the body. Returns `ok`.
@@ -50,13 +50,13 @@ package enum Request: Sendable {
     /// Stores the content at a replica, under the owner's stamp. Returns `applied`.
     case replicate(Stamp)
     /// Reports to a replica which keys the owner has served. The body contains the hashes of a ``RecentReads/Notice``.
-    case noteReads
+    case reportReads
     /// Reads the receiver's replication progress. Returns `clock` once the receiver has handled all earlier requests.
     case readClock
     /// Renews the sender's ``OwnershipLease``. Returns `ok`.
     case renewLease
-    /// Requests a slot report, or notifies the receiver of missed writes. ``PageWriter`` encodes the bodies of this and the next two.
-    case claim(placement: UInt64)
+    /// Requests a slot report, or notifies the receiver of missed writes. ``PayloadEncoder`` encodes the bodies of this and the next two.
+    case slotReport(placement: UInt64)
     /// Requests a transfer batch. A takeover receives only slots of primary-backup caches, and only if the placements match.
     case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: UInt64 = 0, placement: UInt64 = 0)
     /// Compares bucket digests, and returns the buckets that differ.
@@ -65,7 +65,7 @@ package enum Request: Sendable {
     // MARK: Plug-ins
 
     /// Announces the ``WireCaches`` of the body. Returns `ok`.
-    case introduce
+    case announceCaches
     /// Returns the receiver's status for the admin page, as a JSON `body`.
     case status
     /// Sends the stamp of the sender's `Everywhere` value for comparison. Returns `everywhere`.
@@ -74,7 +74,7 @@ package enum Request: Sendable {
     case quorumRead(QuorumScheme?, placement: UInt64, value: WantedValue)
     /// Stores the content at a voter. Returns `applied`.
     case quorumStore(QuorumScheme?, placement: UInt64, Stamp)
-    /// Fences a voter, so that it stops voting under its earlier placements. ``PageWriter`` encodes the bodies.
+    /// Fences a voter, so that it stops voting under its earlier placements. ``PayloadEncoder`` encodes the bodies.
     case seal(placement: UInt64)
     /// Locks and reads the ``WireKeys`` of the body for a transaction. With the token 0, it only reads them.
     case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, scheme: QuorumScheme? = nil)
@@ -84,17 +84,17 @@ package enum Request: Sendable {
     case validate(since: Stamp)
     /// Reports a write in another region. The key is removed unless its value has the digest. If `expected` is not zero, the content is
     /// stored instead, provided that the key still has that stamp. Returns `outdated`.
-    case outdate(digest: UInt64, expected: Stamp)
+    case invalidateFromRegion(digest: UInt64, expected: Stamp)
     /// Drops the entries of the ``BucketSet`` in the body, because another region may have written them. Returns `ok`.
-    case outdateBuckets(placement: UInt64)
+    case invalidateBuckets(placement: UInt64)
     /// Hands off the ``BucketSet`` that a leaving peer has yet to invalidate in the region given as the cache name. Returns `ok`.
-    case owe
+    case handOffDirtyBuckets
 
     /// Specifies which side runs the loader if the key is missing.
     package enum Loader: Sendable { case owner, callerIfOwnerCannot, caller }
 
     /// The outcome of a load that ran at a caller. An `unstored` result is only passed to the waiting readers.
-    package enum LeaseOutcome: Sendable { case loaded, unstored, failed, tooLong, abandoned }
+    package enum LeaseOutcome: Sendable { case loaded, unstored, failed, tooLarge, abandoned }
 
     package enum WantedValue: Sendable { case none, ifSmall, always }
 }

@@ -5,7 +5,7 @@
 package enum Response: Sendable {
     case ok
     case body(ByteBuffer)
-    case value(Found, nearNumber: UInt64 = 0, miss: WireMiss? = nil)
+    case value(FoundValue, nearNumber: UInt64 = 0, miss: WireMiss? = nil)
     /// The ``WireItems`` of a `getMany`.
     case values(ByteBuffer, nearNumber: UInt64)
     /// The key has no value. `known` is the latest stamp with which it was removed or evicted.
@@ -13,9 +13,9 @@ package enum Response: Sendable {
     /// The key is not stored and the receiver cannot load it, or the receiver does not know the cache.
     case noLoader(miss: WireMiss? = nil)
     /// The caller has been granted the load lease. It must load the key and then send `endLease`.
-    case load(lease: UInt64, replacing: Found?, miss: WireMiss?)
+    case load(lease: UInt64, replacing: FoundValue?, miss: WireMiss?)
     case inspected(Inspection)
-    case look(Look)
+    case versionedValue(VersionedValue)
     case written(Stamp, nearNumber: UInt64 = 0)
     /// The write was ignored because the stored entry has a higher source version.
     case superseded(Stamp)
@@ -25,9 +25,9 @@ package enum Response: Sendable {
     case applied(ResponseStatus, Stamp = .zero)
     /// All writes of the receiver up to this clock reading have been replicated.
     case clock(copiedThrough: UInt64)
-    case vote(QuorumRead.Answer)
-    /// - Parameter isUnsure: Whether the key may also have been written in the receiver's region.
-    case outdated(known: Stamp, isUnsure: Bool)
+    case vote(QuorumRead.Response)
+    /// - Parameter mayConflict: Whether the key may also have been written in the receiver's region.
+    case invalidated(known: Stamp, mayConflict: Bool)
     /// The receiver's `Everywhere` value. The bytes are empty unless it is newer than the sender's.
     case everywhere(ByteBuffer, Stamp, schema: UInt64)
 
@@ -36,26 +36,26 @@ package enum Response: Sendable {
     case loadFailed(String = "")
     case timedOut(String = "")
     /// Any other reason for which the request was not carried out.
-    case refused(ResponseStatus)
+    case rejected(ResponseStatus)
     /// No response has arrived. This case is never sent.
     case unanswered(PeerCallError)
 
     /// The status on the wire, or nil if no response has arrived.
     package var status: ResponseStatus? {
         switch self {
-        case .ok, .body, .value, .values, .written, .writtenMany, .clock, .outdated, .everywhere: .ok
+        case .ok, .body, .value, .values, .written, .writtenMany, .clock, .invalidated, .everywhere: .ok
         case .absent: .absent
         case .noLoader: .noLoader
         case .load: .load
         case .inspected(.stored): .ok
         case .inspected(.missing): .absent
-        case .look(let versioned): versioned.found == nil ? .absent : .ok
+        case .versionedValue(let versioned): versioned.found == nil ? .absent : .ok
         case .superseded: .superseded
-        case .vote(let vote): vote.isHeld ? vote.isTombstone ? .removed : .held : .absent
+        case .vote(let vote): vote.hasEntry ? vote.isTombstone ? .removed : .held : .absent
         case .notOwner: .notOwner
         case .loadFailed: .loadFailed
         case .timedOut: .timedOut
-        case .applied(let status, _), .refused(let status): status
+        case .applied(let status, _), .rejected(let status): status
         case .unanswered: nil
         }
     }
@@ -69,20 +69,20 @@ package enum Inspection: Sendable {
 }
 
 /// A key's value and stamp as read by its owner at the start of an update. Any later write raises the stamp, which reveals a conflict.
-package struct Look: Sendable {
+package struct VersionedValue: Sendable {
     /// The value, or `nil` if it is missing or has expired.
-    package var found: Found?
-    package var guardStamp: Stamp
+    package var found: FoundValue?
+    package var latestKnownStamp: Stamp
     /// The caller's update lock in the owner's ``UpdateQueue``, or 0 if it has none.
-    package var turn: UInt64 = 0
+    package var updateLock: UInt64 = 0
 
-    package init(found: Found?, guardStamp: Stamp, turn: UInt64 = 0) {
-        (self.found, self.guardStamp, self.turn) = (found, guardStamp, turn)
+    package init(found: FoundValue?, latestKnownStamp: Stamp, updateLock: UInt64 = 0) {
+        (self.found, self.latestKnownStamp, self.updateLock) = (found, latestKnownStamp, updateLock)
     }
 
     /// The expected stamp of a locked write that overwrites any value. No key has this stamp, so the write fails if the lock was lost.
-    package static let overwriteGuard = Stamp(clock: .max, origin: .max)
+    package static let overwriteStamp = Stamp(clock: .max, origin: .max)
 
     /// Whether the write overwrites any value. Such a write is propagated to other regions, like a `set`.
-    package var isOverwrite: Bool { guardStamp == Self.overwriteGuard }
+    package var isOverwrite: Bool { latestKnownStamp == Self.overwriteStamp }
 }

@@ -107,7 +107,7 @@ struct AtomicRunner {
             locks[database] = lock
             for key in databaseKeys {
                 let entry = lock[key.bytes]
-                if command.watched?.hasChanged(key, KeyVersion(entry)) == true { return .noList }
+                if command.watched?.hasChanged(key, KeyVersion(entry)) == true { return .nullList }
                 states[key] = KeyState(entry.held, server.limits.capped(byOwner: entry.valueBytesMax))
             }
         }
@@ -172,8 +172,8 @@ struct AtomicRunner {
         let watched = Set(command.watched?.keys ?? [])
         let order: [DatabaseKey] = keys.filter { !watched.contains($0) } + keys.filter { watched.contains($0) }
         var states: [DatabaseKey: KeyState] = [:]
-        func record(_ held: HeldValue?, of key: DatabaseKey) throws(Interruption) {
-            if command.watched?.hasChanged(key, KeyVersion(held)) == true { throw .aborted(.noList) }
+        func record(_ held: StoredValue?, of key: DatabaseKey) throws(Interruption) {
+            if command.watched?.hasChanged(key, KeyVersion(held)) == true { throw .aborted(.nullList) }
             states[key] = KeyState(held, server.limits)
         }
         for key in keys { try record(try await server.store(key.database).change(key.bytes) { (.keep, $0) }, of: key) }

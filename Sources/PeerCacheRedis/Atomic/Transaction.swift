@@ -17,7 +17,7 @@ struct Transaction: Sendable {
     private var usesKeys = false
     private var usesWholeDatabase = false
     /// Whether a command was rejected while it was being queued. If so, `EXEC` discards the transaction.
-    var isBroken = false
+    var hasQueueError = false
 
     init(checkpoint: Session.Checkpoint) { self.checkpoint = checkpoint }
 

@@ -8,7 +8,7 @@ final class Command: Sendable {
 
     enum Flag: String, Sendable {
         case write, readonly, fast
-        case isForStrangers = "no_auth"
+        case allowedBeforeAuth = "no_auth"
         case isForbiddenInMulti = "no_multi"
     }
 
@@ -54,18 +54,18 @@ final class Command: Sendable {
     let summary: String
     let action: Action
     /// Whether the command overwrites the old value. If so, an oversized argument removes the old value.
-    let replaces: Bool
+    let overwritesValue: Bool
 
     init(
-        _ name: String, _ arity: Int, _ group: Group, _ flags: [Flag], keys: Keys = .none, replaces: Bool = false, _ summary: String,
+        _ name: String, _ arity: Int, _ group: Group, _ flags: [Flag], keys: Keys = .none, overwritesValue: Bool = false, _ summary: String,
         _ action: Action
     ) {
         (self.name, self.arity, self.group, self.flags, self.keys) = (name, arity, group, flags, keys)
-        (self.summary, self.action, self.replaces) = (summary, action, replaces)
+        (self.summary, self.action, self.overwritesValue) = (summary, action, overwritesValue)
         nameBytes = Array(name.utf8)
     }
 
-    func takes(count: Int) -> Bool { arity < 0 ? count >= -arity : count == arity }
+    func acceptsArgumentCount(count: Int) -> Bool { arity < 0 ? count >= -arity : count == arity }
 }
 
 extension Command {
@@ -90,18 +90,18 @@ struct CommandTable: Sendable {
 
     let commands: [Command]
     /// A hash table with linear probing. Each element is an index into `commands` plus 1, or 0 if the element is unused.
-    private var places = [UInt8](repeating: 0, count: 256)
+    private var buckets = [UInt8](repeating: 0, count: 256)
 
     private init(_ commands: [Command]) {
         self.commands = commands
         for (index, command) in commands.enumerated() {
-            var place = command.nameBytes.withUnsafeBytes(Self.place)
-            while places[place] != 0 { place = (place + 1) & 255 }
-            places[place] = UInt8(index + 1)
+            var place = command.nameBytes.withUnsafeBytes(Self.bucketIndex)
+            while buckets[place] != 0 { place = (place + 1) & 255 }
+            buckets[place] = UInt8(index + 1)
         }
     }
 
-    private static func place(_ name: UnsafeRawBufferPointer) -> Int {
+    private static func bucketIndex(_ name: UnsafeRawBufferPointer) -> Int {
         var hash = UInt32(2_166_136_261)
         for byte in name { hash = (hash ^ UInt32(Arguments.upper(byte))) &* 16_777_619 }
         return Int((hash >> 16) ^ hash) & 255
@@ -109,9 +109,9 @@ struct CommandTable: Sendable {
 
     func index(_ name: UnsafeRawBufferPointer) -> Int? {
         guard 1...32 ~= name.count else { return nil }
-        var place = Self.place(name)
-        while places[place] != 0 {
-            let index = Int(places[place]) - 1, known = commands[index].nameBytes
+        var place = Self.bucketIndex(name)
+        while buckets[place] != 0 {
+            let index = Int(buckets[place]) - 1, known = commands[index].nameBytes
             if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.upper(name[$0]) }) { return index }
             place = (place + 1) & 255
         }

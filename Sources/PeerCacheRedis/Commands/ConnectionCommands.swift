@@ -4,17 +4,18 @@ internal import PeerCacheCore
 extension Command {
     static let connection: [Command] = [
         Command(
-            "HELLO", -1, .connection, [.fast, .isForStrangers, .isForbiddenInMulti],
+            "HELLO", -1, .connection, [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
             "Selects protocol version 2 or 3. Supports AUTH and SETNAME.", .session(hello)),
-        Command("AUTH", -2, .connection, [.fast, .isForStrangers, .isForbiddenInMulti], "Authenticates the connection.", .session(auth)),
+        Command(
+            "AUTH", -2, .connection, [.fast, .allowedBeforeAuth, .isForbiddenInMulti], "Authenticates the connection.", .session(auth)),
         Command("SELECT", 2, .connection, [.fast], "Switches to another database. Each database is a separate cache.", .session(select)),
         Command("PING", -1, .connection, [.fast], "Returns PONG, or the given message.", .session(ping)),
         Command("ECHO", 2, .connection, [.fast], "Returns the given message.", .session(ping)),
         Command(
             "CLIENT", -2, .connection, [], "Supports ID, SETNAME, GETNAME, SETINFO, INFO and LIST. NO-EVICT and NO-TOUCH have no effect.",
             .session(client)),
-        Command("QUIT", -1, .connection, [.fast, .isForStrangers], "Closes the connection.", .quit),
-        Command("RESET", 1, .connection, [.fast, .isForStrangers], "Resets the connection to database 0 and protocol 2.", .reset),
+        Command("QUIT", -1, .connection, [.fast, .allowedBeforeAuth], "Closes the connection.", .quit),
+        Command("RESET", 1, .connection, [.fast, .allowedBeforeAuth], "Resets the connection to database 0 and protocol 2.", .reset),
     ]
 
     private static func hello(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
@@ -45,7 +46,7 @@ extension Command {
         }
         (session.version, session.isAuthenticated) = (version, true)
         if let name { session.name = name }
-        server.note(session)
+        server.recordSession(session)
         return .map([
             .string("server"), .string("redis"), .string("version"), .string(RedisServer.version), .string("proto"),
             .integer(Int64(version.rawValue)), .string("id"), .integer(session.id), .string("mode"), .string("standalone"), .string("role"),
@@ -70,7 +71,7 @@ extension Command {
         guard let number = arguments.integer(1) else { throw .notInteger }
         guard server.databases.indices ~= Int(clamping: number) else { throw CommandError("ERR DB index is out of range") }
         session.database = Int(number)
-        server.note(session)
+        server.recordSession(session)
         return .ok
     }
 
@@ -100,7 +101,7 @@ extension Command {
             }
         case ("INFO", 2): return .text(session.line + "\n")
         case ("LIST", 2...):
-            server.note(session)
+            server.recordSession(session)
             return .text(server.clients.withLock { $0.values.sorted { $0.id < $1.id } }.map { $0.line + "\n" }.joined())
         case ("NO-EVICT", 3), ("NO-TOUCH", 3), ("CAPA", 3...): break
         case ("TRACKING", _), ("CACHING", _), ("TRACKINGINFO", _), ("GETREDIR", _):
@@ -110,7 +111,7 @@ extension Command {
                 arguments, "GETNAME", "ID", "INFO", "LIST", "NO-EVICT ON|OFF", "NO-TOUCH ON|OFF", "SETINFO LIB-NAME|LIB-VER text",
                 "SETNAME name")
         }
-        server.note(session)
+        server.recordSession(session)
         return .ok
     }
 

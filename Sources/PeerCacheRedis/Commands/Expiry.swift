@@ -11,7 +11,7 @@ enum Expiry {
     static var now: Int64 { Int64(clamping: ClusterClock.wallMilliseconds) }
 
     /// Returns the TTL counted from now, which is negative for a time in the past. Returns nil if the time overflows.
-    static func life(_ number: Int64, _ unit: Unit, isAbsolute: Bool = false) -> Duration? {
+    static func ttl(_ number: Int64, _ unit: Unit, isAbsolute: Bool = false) -> Duration? {
         let (milliseconds, isTooLarge) = number.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
         // Like Redis, reject an expiry that overflows when it is expressed in milliseconds since 1970.
         guard !isTooLarge, isAbsolute || milliseconds <= .max - now else { return nil }
@@ -19,11 +19,11 @@ enum Expiry {
     }
 
     /// Parses the expiry argument of a command that accepts only positive values.
-    static func life(
+    static func ttl(
         _ arguments: Arguments, at index: Int, _ unit: Unit, isAbsolute: Bool = false, _ command: String
     ) throws(CommandError) -> Duration {
         guard let number = arguments.integer(index) else { throw .notInteger }
-        guard number > 0, let life = life(number, unit, isAbsolute: isAbsolute) else {
+        guard number > 0, let life = ttl(number, unit, isAbsolute: isAbsolute) else {
             throw CommandError("ERR invalid expire time in '\(command)' command")
         }
         return life
@@ -34,6 +34,6 @@ enum Expiry {
         guard let option = options.first(where: { arguments.has($0.word, at: index) }) else { return nil }
         index += 1
         guard index < arguments.count else { throw .syntax }
-        return try life(arguments, at: index, option.unit, isAbsolute: option.isAbsolute, command)
+        return try ttl(arguments, at: index, option.unit, isAbsolute: option.isAbsolute, command)
     }
 }

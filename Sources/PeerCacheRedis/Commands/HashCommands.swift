@@ -3,8 +3,9 @@ internal import NIOCore
 extension Command {
     static let hashes: [Command] = [
         Command(
-            "HSET", -4, .hash, [.write, .fast], keys: .one, replaces: true, "Sets hash fields and returns how many are new.", .keys(hset)),
-        Command("HMSET", -4, .hash, [.write, .fast], keys: .one, replaces: true, "Sets hash fields.", .keys(hset)),
+            "HSET", -4, .hash, [.write, .fast], keys: .one, overwritesValue: true, "Sets hash fields and returns how many are new.",
+            .keys(hset)),
+        Command("HMSET", -4, .hash, [.write, .fast], keys: .one, overwritesValue: true, "Sets hash fields.", .keys(hset)),
         Command("HGET", 3, .hash, [.readonly, .fast], keys: .one, "Returns the value of a hash field.", .keys(hget)),
         Command("HMGET", -3, .hash, [.readonly, .fast], keys: .one, "Returns the values of several hash fields.", .keys(hmget)),
         Command("HGETALL", 2, .hash, [.readonly], keys: .one, "Returns all fields and values of a hash.", hgetall),
@@ -74,7 +75,7 @@ extension Command {
     }
 
     static func hscan(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let options = try ScanOptions(arguments, cursorAt: 2, isOfKeys: false), hasValues = options.wantsValues && kind(arguments) != .set
+        let options = try ScanOptions(arguments, cursorAt: 2, scansKeys: false), hasValues = options.wantsValues && kind(arguments) != .set
         return read(arguments) { hash in
             var steps = Glob.stepsMax
             let fields = hash.fields.filter { field in options.glob.map { $0.matches(Array(field.name.readableBytesView), &steps) } ?? true

@@ -68,21 +68,22 @@ extension Command {
 
     // MARK: Inspecting values
 
-    private static func facts(_ arguments: Arguments, _ session: Session, _ body: @escaping @Sendable (ByteBuffer) -> Reply) -> Work {
+    private static func inspectValue(_ arguments: Arguments, _ session: Session, _ body: @escaping @Sendable (ByteBuffer) -> Reply) -> Work
+    {
         .keys(.read(arguments.array(2)) { $0.value.map(body) ?? .null }, database: session.database)
     }
 
     private static func object(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
         switch (arguments.text(1).uppercased(), arguments.count) {
         case ("ENCODING", 3):
-            return facts(arguments, session) { value in
+            return inspectValue(arguments, session) { value in
                 if let kind = CollectionValue(of: value) {
                     return .string(kind == .list ? "quicklist" : kind == .zset ? "skiplist" : "hashtable")
                 }
                 if value.withUnsafeReadableBytes({ Arguments.integer($0) }) != nil { return .string("int") }
                 return .string(value.readableBytes <= 44 ? "embstr" : "raw")
             }
-        case ("REFCOUNT", 3): return facts(arguments, session) { _ in .integer(1) }
+        case ("REFCOUNT", 3): return inspectValue(arguments, session) { _ in .integer(1) }
         case ("FREQ", 3), ("IDLETIME", 3): throw CommandError("NOTSUPPORTED PeerCache does not report key access times or frequencies")
         default: return .reply(try help(arguments, "ENCODING key", "REFCOUNT key"))
         }
@@ -92,21 +93,21 @@ extension Command {
         switch (arguments.text(1).uppercased(), arguments.count) {
         case ("USAGE", 3), ("USAGE", 5):
             let key = arguments.byteCount(2)
-            return facts(arguments, session) { .integer(Int64(key + $0.readableBytes + 64)) }
+            return inspectValue(arguments, session) { .integer(Int64(key + $0.readableBytes + 64)) }
         case ("DOCTOR", _), ("MALLOC-STATS", _), ("PURGE", _), ("STATS", _):
             throw CommandError("NOTSUPPORTED PeerCache does not provide these statistics. Use INFO memory")
         default: return .reply(try help(arguments, "USAGE key"))
         }
     }
 
-    private static func several(_ arguments: Arguments, _ operation: KeyOperation) -> KeyPlan {
+    private static func multiKeyPlan(_ arguments: Arguments, _ operation: KeyOperation) -> KeyPlan {
         KeyPlan((1..<arguments.count).map { KeyStep(key: arguments.array($0), operation: operation) }, .sum)
     }
 
-    private static func del(_ arguments: Arguments) throws(CommandError) -> KeyPlan { several(arguments, .remove) }
+    private static func del(_ arguments: Arguments) throws(CommandError) -> KeyPlan { multiKeyPlan(arguments, .remove) }
 
     private static func exists(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        several(arguments, .read { state throws(CommandError) -> Reply in .bool(state.exists) })
+        multiKeyPlan(arguments, .read { state throws(CommandError) -> Reply in .bool(state.exists) })
     }
 
     private static func type(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -121,7 +122,7 @@ extension Command {
 
     private static func expire(_ arguments: Arguments, _ unit: Expiry.Unit, isAbsolute: Bool) throws(CommandError) -> KeyPlan {
         guard let number = arguments.integer(2) else { throw .notInteger }
-        guard let life = Expiry.life(number, unit, isAbsolute: isAbsolute) else {
+        guard let life = Expiry.ttl(number, unit, isAbsolute: isAbsolute) else {
             throw CommandError("ERR invalid expire time in '\(arguments.text(0).lowercased())' command")
         }
         var conditions: Set<Expiry.Condition> = []
@@ -153,18 +154,18 @@ extension Command {
     }
 
     /// Returns the action for a command that reports a key's expiry. `number` converts the remaining milliseconds to the reply.
-    private static func life(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
-        let operation = KeyOperation.readLife { state in
+    private static func ttlAction(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
+        let operation = KeyOperation.readTTL { state in
             guard state.exists else { return .integer(-2) }
             return .integer(state.ttl.map { number($0.milliseconds) } ?? -1)
         }
         return .keys { KeyPlan($0.array(1), operation) }
     }
 
-    private static let ttl = life { ($0 + 500) / 1000 }
-    private static let pttl = life { $0 }
-    private static let expiretime = life { (Expiry.now + $0 + 500) / 1000 }
-    private static let pexpiretime = life { Expiry.now + $0 }
+    private static let ttl = ttlAction { ($0 + 500) / 1000 }
+    private static let pttl = ttlAction { $0 }
+    private static let expiretime = ttlAction { (Expiry.now + $0 + 500) / 1000 }
+    private static let pexpiretime = ttlAction { Expiry.now + $0 }
 }
 
 extension Expiry {

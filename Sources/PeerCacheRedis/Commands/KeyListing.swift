@@ -6,7 +6,7 @@ enum KeyListing {
     private static let patternBytesMax = 4096
     private static let keysMax = 1_000_000
     /// The number of keys whose type is checked at once. It is small because the check reads the values, which may be large.
-    private static let typesMax = 8
+    private static let typeLookupBatchSize = 8
 
     static func pattern(_ arguments: Arguments, at index: Int) throws(CommandError) -> Glob {
         guard arguments.byteCount(index) <= patternBytesMax else {
@@ -16,18 +16,18 @@ enum KeyListing {
     }
 
     static func scan(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
-        let options = try ScanOptions(arguments, cursorAt: 1, isOfKeys: true)
+        let options = try ScanOptions(arguments, cursorAt: 1, scansKeys: true)
         let store = server.store(session.database), page = try await store.keys(from: options.cursor)
         var found = options.glob.map { glob in page.keys.filter { glob.matches($0) } } ?? page.keys
-        if let type = options.type { found = try await keep(found, of: type, in: store) }
+        if let type = options.type { found = try await filterByType(found, of: type, in: store) }
         return .list([.string("\(page.next ?? 0)"), .list(found.map { .bytes(ByteBuffer(bytes: $0)) })])
     }
 
     /// Filters keys by type. This reads their values, because the type is not stored anywhere else.
-    private static func keep(_ keys: [[UInt8]], of type: String, in store: any KeyStore) async throws -> [[UInt8]] {
+    private static func filterByType(_ keys: [[UInt8]], of type: String, in store: any KeyStore) async throws -> [[UInt8]] {
         var matching: [[UInt8]] = []
-        for first in stride(from: 0, to: keys.count, by: typesMax) {
-            let batch = Array(keys[first..<min(first + typesMax, keys.count)])
+        for first in stride(from: 0, to: keys.count, by: typeLookupBatchSize) {
+            let batch = Array(keys[first..<min(first + typeLookupBatchSize, keys.count)])
             for (key, value) in zip(batch, try await store.getMany(batch)) where value.map(CollectionValue.type) == type {
                 matching.append(key)
             }
@@ -38,7 +38,7 @@ enum KeyListing {
     static func keys(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         let glob = try pattern(arguments, at: 1)
         var found: Set<[UInt8]> = []
-        try await visit(session, server) { keys in
+        try await forEachPage(session, server) { keys in
             for key in keys where glob.matches(key) { found.insert(key) }
             guard found.count <= keysMax else { throw CommandError("ERR more than \(keysMax) keys match. Use SCAN") }
         }
@@ -47,7 +47,7 @@ enum KeyListing {
 
     static func dbsize(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         var count = 0
-        try await visit(session, server) { count += $0.count }
+        try await forEachPage(session, server) { count += $0.count }
         return .integer(Int64(count))
     }
 
@@ -66,7 +66,7 @@ enum KeyListing {
         return .null
     }
 
-    private static func visit(_ session: Session, _ server: RedisServer, _ body: ([[UInt8]]) throws -> Void) async throws {
+    private static func forEachPage(_ session: Session, _ server: RedisServer, _ body: ([[UInt8]]) throws -> Void) async throws {
         var cursor: Int? = 0
         while let from = cursor {
             try Task.checkCancellation()
@@ -84,22 +84,22 @@ struct ScanOptions: Sendable {
     private(set) var type: String?
     private(set) var wantsValues = true
 
-    /// - Parameter isOfKeys: Whether the command is `SCAN`, which accepts `TYPE`. Its variants accept `NOVALUES` instead.
-    init(_ arguments: Arguments, cursorAt position: Int, isOfKeys: Bool) throws(CommandError) {
+    /// - Parameter scansKeys: Whether the command is `SCAN`, which accepts `TYPE`. Its variants accept `NOVALUES` instead.
+    init(_ arguments: Arguments, cursorAt position: Int, scansKeys: Bool) throws(CommandError) {
         guard let number = arguments.integer(position), let cursor = Int(exactly: number), cursor >= 0 else {
             throw CommandError("ERR invalid cursor")
         }
         self.cursor = cursor
         var rest = position + 1..<arguments.count
         while let index = rest.popFirst() {
-            if !isOfKeys, arguments.has("NOVALUES", at: index) {
+            if !scansKeys, arguments.has("NOVALUES", at: index) {
                 wantsValues = false
             } else if arguments.has("MATCH", at: index), let value = rest.popFirst() {
                 glob = try KeyListing.pattern(arguments, at: value)
             } else if arguments.has("COUNT", at: index), let value = rest.popFirst() {
                 guard let count = arguments.integer(value) else { throw .notInteger }
                 guard count > 0 else { throw .syntax }
-            } else if isOfKeys, arguments.has("TYPE", at: index), let value = rest.popFirst() {
+            } else if scansKeys, arguments.has("TYPE", at: index), let value = rest.popFirst() {
                 type = arguments.text(value).lowercased()
             } else {
                 throw .syntax

@@ -19,13 +19,14 @@ extension Command {
     ]
 
     private static func read(_ arguments: Arguments, _ body: @escaping @Sendable ([ByteBuffer]) -> Reply) -> KeyPlan {
-        KeyPlan(arguments.array(1), .read { state throws(CommandError) -> Reply in body(try CollectionValue.list.texts(of: state.value)) })
+        KeyPlan(
+            arguments.array(1), .read { state throws(CommandError) -> Reply in body(try CollectionValue.list.elements(of: state.value)) })
     }
 
     /// Returns a plan that modifies a list. The list is only written if `body` changes the number of elements.
     private static func change(_ key: [UInt8], _ body: @escaping @Sendable (inout [ByteBuffer]) -> Reply) -> KeyPlan {
         KeyPlan.change(key) { state throws(CommandError) -> Reply in
-            var list = try CollectionValue.list.texts(of: state.value)
+            var list = try CollectionValue.list.elements(of: state.value)
             let count = list.count, reply = body(&list)
             if list.isEmpty, count > 0 {
                 state.remove()
@@ -52,7 +53,7 @@ extension Command {
         guard let count = arguments.integer(2), count >= 0 else { throw CommandError("ERR value is out of range, must be positive") }
         let isLeft = isLeft(arguments)
         return change(arguments.array(1)) { list in
-            if list.isEmpty { return .noList }
+            if list.isEmpty { return .nullList }
             let popped = isLeft ? Array(list.prefix(Int(count))) : list.suffix(Int(count)).reversed()
             if isLeft { list.removeFirst(popped.count) } else { list.removeLast(popped.count) }
             return .list(popped.map { .bytes($0) })
@@ -77,12 +78,12 @@ extension Command {
     }
 
     private static func lrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let part = try Part(arguments)
+        let part = try IndexRange(arguments)
         return read(arguments) { .list($0[part.of($0.count)].map { .bytes($0) }) }
     }
 
     private static func ltrim(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let part = try Part(arguments)
+        let part = try IndexRange(arguments)
         return change(arguments.array(1)) { list in
             list = Array(list[part.of(list.count)])
             return .ok
@@ -90,7 +91,7 @@ extension Command {
     }
 
     /// The maximum number of keys for `BLPOP`. It is limited because a blocked client polls all of them ten times per second.
-    private static let waitedKeysMax = 64
+    private static let blockingKeysMax = 64
 
     /// Returns a command that pops from the first non-empty list. Its reply is null if all lists are empty.
     private static func popFirst(of keys: [DatabaseKey]) -> AtomicCommand {
@@ -107,7 +108,7 @@ extension Command {
 
     /// Implements `BLPOP` by polling, because the element may be pushed through any peer.
     private static func blpop(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        guard arguments.count - 2 <= waitedKeysMax else { throw CommandError("ERR BLPOP takes at most \(waitedKeysMax) keys") }
+        guard arguments.count - 2 <= blockingKeysMax else { throw CommandError("ERR BLPOP takes at most \(blockingKeysMax) keys") }
         let keys = (1..<arguments.count - 1).map { arguments.array($0) }, id = session.id
         guard let seconds = Double(arguments.text(arguments.count - 1)), abs(seconds) < 1e9 else {
             throw CommandError("ERR timeout is not a float or out of range")
@@ -125,7 +126,7 @@ extension Command {
                 let reply = await AtomicRunner.run(command, on: server)
                 if reply != .null { return reply }
                 let left = end - ClusterClock.monotonicNanoseconds
-                guard left > 0 else { return .noList }
+                guard left > 0 else { return .nullList }
                 try? await Task.sleep(for: .nanoseconds(min(pause, left)))
                 pause = min(2 * pause, 100_000_000)
             }
@@ -134,7 +135,7 @@ extension Command {
 }
 
 /// The inclusive start and stop indices that follow the key in commands such as `LRANGE`. Negative indices count from the end.
-struct Part: Sendable {
+struct IndexRange: Sendable {
     private let first: Int64
     private let last: Int64
 

@@ -54,12 +54,12 @@ extension Command {
 
     private static func command(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
         let all = CommandTable.all.commands
-        guard arguments.count > 1 else { return .list(all.map(\.facts)) }
+        guard arguments.count > 1 else { return .list(all.map(\.infoReply)) }
         let names = (2..<arguments.count).map { arguments.text($0) }
         switch arguments.text(1).uppercased() {
         case "COUNT": return .integer(Int64(all.count))
         case "LIST": return .list(all.map { .string($0.name.lowercased()) })
-        case "INFO": return .list(names.isEmpty ? all.map(\.facts) : names.map { CommandTable.all.find($0)?.facts ?? .noList })
+        case "INFO": return .list(names.isEmpty ? all.map(\.infoReply) : names.map { CommandTable.all.find($0)?.infoReply ?? .nullList })
         case "DOCS":
             let requested = names.isEmpty ? all : names.compactMap { CommandTable.all.find($0) }
             return .map(
@@ -71,7 +71,7 @@ extension Command {
                 })
         case "GETKEYS" where arguments.count > 2:
             guard let command = CommandTable.all.find(arguments.text(2)) else { throw CommandError("ERR Invalid command specified") }
-            guard command.takes(count: arguments.count - 2) else {
+            guard command.acceptsArgumentCount(count: arguments.count - 2) else {
                 throw CommandError("ERR Invalid number of arguments specified for command")
             }
             let keys = command.keys.indices(count: arguments.count - 2).map { Reply.bytes(arguments.buffer($0 + 2)) }
@@ -82,7 +82,7 @@ extension Command {
     }
 
     /// This command's entry in the reply to `COMMAND`.
-    private var facts: Reply {
+    private var infoReply: Reply {
         .list([
             .string(name.lowercased()), .integer(Int64(arity)), .list(flags.map { .status($0.rawValue) }), .integer(Int64(keys.first)),
             .integer(Int64(keys.last)), .integer(Int64(keys.step)), .emptyList, .emptyList, .emptyList, .emptyList,

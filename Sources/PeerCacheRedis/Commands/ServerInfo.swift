@@ -17,7 +17,7 @@ struct ServerInfo {
     private func caches() -> [PeerSnapshot.Cache] { server.databases.compactMap { snapshot?.caches[$0.name] } }
 
     private var failedReads: Int {
-        server.databases.reduce(server.readFailures.count.load(ordering: .relaxed)) { $0 + $1.store.unansweredReads }
+        server.databases.reduce(server.readFailures.count.load(ordering: .relaxed)) { $0 + $1.store.failedReads }
     }
 
     private var sections: KeyValuePairs<String, [(String, String)]> {
@@ -39,7 +39,7 @@ struct ServerInfo {
             ],
             "Persistence": [("loading", "0"), ("rdb_changes_since_last_save", "0"), ("aof_enabled", "0")],
             "Stats": [
-                ("total_connections_received", "\(server.connectionsEver.load(ordering: .relaxed))"),
+                ("total_connections_received", "\(server.totalConnections.load(ordering: .relaxed))"),
                 ("total_commands_processed", "\(server.commands.load(ordering: .relaxed))"),
                 ("rejected_connections", "\(server.connectionsRefused.load(ordering: .relaxed))"),
                 ("keyspace_hits", sum { $0.nearHits &+ $0.ownHits &+ $0.peerHits }), ("keyspace_misses", sum { $0.misses }),

@@ -134,7 +134,7 @@ private struct SortedRange: Sendable {
     private var isReversed: Bool
     /// The score bounds, or nil if the range is by rank.
     private var scores: (low: Double, isLowOut: Bool, high: Double, isHighOut: Bool)?
-    private var part: Part?
+    private var part: IndexRange?
     private var offset = 0
     private var count = Int.max
     private(set) var hasScores = false
@@ -163,7 +163,7 @@ private struct SortedRange: Sendable {
             guard offset == 0, count == .max else {
                 throw CommandError("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
             }
-            part = try Part(arguments)
+            part = try IndexRange(arguments)
             return
         }
         func bound(_ index: Int) throws(CommandError) -> (Double, Bool) {

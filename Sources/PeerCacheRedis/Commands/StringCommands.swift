@@ -5,22 +5,24 @@ extension Command {
     static let strings: [Command] = [
         Command("GET", 2, .string, [.readonly, .fast], keys: .one, "Returns the value of a key.", .keys(get)),
         Command(
-            "SET", -3, .string, [.write], keys: .one, replaces: true,
+            "SET", -3, .string, [.write], keys: .one, overwritesValue: true,
             "Stores a value. Supports EX, PX, EXAT, PXAT, KEEPTTL, NX, XX and GET.", .keys(set)),
         Command(
-            "SETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value with a TTL in seconds.", setex(.seconds, "setex")),
+            "SETEX", 4, .string, [.write], keys: .one, overwritesValue: true, "Stores a value with a TTL in seconds.",
+            setex(.seconds, "setex")),
         Command(
-            "PSETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value with a TTL in milliseconds.",
+            "PSETEX", 4, .string, [.write], keys: .one, overwritesValue: true, "Stores a value with a TTL in milliseconds.",
             setex(.milliseconds, "psetex")),
         Command("SETNX", 3, .string, [.write, .fast], keys: .one, "Stores a value unless the key exists.", .keys(setnx)),
         Command(
-            "GETSET", 3, .string, [.write, .fast], keys: .one, replaces: true, "Stores a value and returns the old one.", .keys(getset)),
+            "GETSET", 3, .string, [.write, .fast], keys: .one, overwritesValue: true, "Stores a value and returns the old one.",
+            .keys(getset)),
         Command("GETDEL", 2, .string, [.write, .fast], keys: .one, "Removes a key and returns its value.", .keys(getdel)),
         Command(
             "GETEX", -2, .string, [.write, .fast], keys: .one, "Returns a value and sets its expiry: EX, PX, EXAT, PXAT or PERSIST.",
             .keys(getex)),
         Command("MGET", -2, .string, [.readonly, .fast], keys: .all, "Returns the values of several keys.", .keys(mget)),
-        Command("MSET", -3, .string, [.write], keys: .pairs, replaces: true, "Stores several values.", .keys(mset)),
+        Command("MSET", -3, .string, [.write], keys: .pairs, overwritesValue: true, "Stores several values.", .keys(mset)),
         Command("INCR", 2, .string, [.write, .fast], keys: .one, "Increments an integer by one.", .keys(incr)),
         Command("DECR", 2, .string, [.write, .fast], keys: .one, "Decrements an integer by one.", .keys(decr)),
         Command("INCRBY", 3, .string, [.write, .fast], keys: .one, "Increments an integer by an amount.", .keys(incrby)),
@@ -79,7 +81,7 @@ extension Command {
     }
 
     private static func getrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let part = try Part(arguments)
+        let part = try IndexRange(arguments)
         return KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
             guard let value = try state.string() else { return .string("") }
             let part = part.of(value.readableBytes)
@@ -122,7 +124,7 @@ extension Command {
 
     private static func setex(_ unit: Expiry.Unit, _ command: String) -> Action {
         .keys { arguments throws(CommandError) in
-            KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: try Expiry.life(arguments, at: 2, unit, command)))
+            KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: try Expiry.ttl(arguments, at: 2, unit, command)))
         }
     }
 

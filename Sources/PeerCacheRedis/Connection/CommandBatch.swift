@@ -8,7 +8,7 @@ struct CommandBatch: Sendable {
     let kind: Kind
     let database: Int
     /// The commands' sequence numbers in the ``ReplyQueue``.
-    private(set) var numbers: [Int] = []
+    private(set) var sequenceNumbers: [Int] = []
     private(set) var steps: [KeyStep] = []
     /// The total size of the commands.
     private(set) var byteCount = 0
@@ -16,7 +16,7 @@ struct CommandBatch: Sendable {
     init(_ kind: Kind, database: Int) { (self.kind, self.database) = (kind, database) }
 
     mutating func append(_ step: KeyStep, number: Int, byteCount: Int) {
-        numbers.append(number)
+        sequenceNumbers.append(number)
         steps.append(step)
         self.byteCount += byteCount
     }
@@ -29,7 +29,7 @@ extension KeyPlan {
         return switch steps[0].operation {
         case .text, .read: .read
         case .store(_, let ttl) where ttl.map { $0 > .zero } ?? true: .store(ttl: ttl)
-        case .store, .remove, .change, .readLife: nil
+        case .store, .remove, .change, .readTTL: nil
         }
     }
 }

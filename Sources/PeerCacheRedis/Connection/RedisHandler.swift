@@ -9,8 +9,8 @@ final class RedisHandler: ChannelInboundHandler {
     typealias OutboundOut = ByteBuffer
 
     /// The maximum number of commands in flight per client. Large replies shrink the actual limit, which is `window`.
-    private static let runningMax = 128
-    private static let longReply = 64 << 10
+    private static let inFlightMax = 128
+    private static let largeReplyBytes = 64 << 10
     /// No new command starts while the client's in-flight commands, or its queued replies, amount to this many bytes.
     private static let bytesMax = 1 << 20
     /// Buffered replies are flushed at this size. If the client does not read them, its next commands wait.
@@ -18,7 +18,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// The capacity of the largest output buffer that a connection keeps for reuse.
     private static let outputBytesKept = 4 << 10
     /// The connection is closed if the client reads none of its pending replies for this long.
-    private static let patience = TimeAmount.seconds(60)
+    private static let writeTimeout = TimeAmount.seconds(60)
 
     private let server: RedisServer
     private let tasks: TaskOwner
@@ -37,28 +37,28 @@ final class RedisHandler: ChannelInboundHandler {
     /// This connection's share of ``RedisServer/inputBytes``.
     private var countedBytes = 0
     /// The total size of the commands in flight.
-    private var runningBytes = 0
+    private var inFlightBytes = 0
     /// The current limit on commands in flight. It starts low because the size of a reply is unknown until the reply arrives.
     private var window = 4
     private var isWritable = true
     private var isReading = true
     /// Whether the connection is shutting down, in which case no further commands start.
-    private var isEnding = false
+    private var isDraining = false
     private var isClosed = false
-    private var isProceeding = false
-    private var hasNews = false
+    private var isProcessing = false
+    private var needsAnotherPass = false
     private var timeout: Scheduled<Void>?
 
     init(server: RedisServer, tasks: TaskOwner, session: Session) {
         (self.server, self.tasks, self.session) = (server, tasks, session)
-        parser = RespParser(limits: session.isAuthenticated ? server.limits.parser : .stranger)
+        parser = RespParser(limits: session.isAuthenticated ? server.limits.parser : .unauthenticated)
     }
 
     // MARK: Channel events
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
-        if isEnding { return }
+        if isDraining { return }
         if input.readableBytes == 0 {
             input = bytes
         } else {
@@ -66,7 +66,7 @@ final class RedisHandler: ChannelInboundHandler {
             input.writeBuffer(&bytes)
         }
         bytes = ByteBuffer()
-        proceed(context)
+        processPending(context)
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
@@ -74,19 +74,19 @@ final class RedisHandler: ChannelInboundHandler {
         timeout?.cancel()
         timeout = nil
         if isWritable {
-            proceed(context)
+            processPending(context)
         } else {
-            expectReading(context)
+            scheduleWriteTimeout(context)
         }
         context.fireChannelWritabilityChanged()
     }
 
     /// Schedules a timeout that closes the connection unless the client reads some of its pending replies.
-    private func expectReading(_ context: ChannelHandlerContext) {
+    private func scheduleWriteTimeout(_ context: ChannelHandlerContext) {
         let unsent = Self.unsentBytes(context), bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-        timeout = context.eventLoop.scheduleTask(in: Self.patience) {
+        timeout = context.eventLoop.scheduleTask(in: Self.writeTimeout) {
             let (handler, context) = bound.value
-            if Self.unsentBytes(context) < unsent { handler.expectReading(context) } else { context.close(promise: nil) }
+            if Self.unsentBytes(context) < unsent { handler.scheduleWriteTimeout(context) } else { context.close(promise: nil) }
         }
     }
 
@@ -96,7 +96,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         // Commands in flight keep running, because the client may have disconnected only because it does not need the replies.
-        (isEnding, isClosed, blocked) = (true, true, nil)
+        (isDraining, isClosed, blocked) = (true, true, nil)
         timeout?.cancel()
         input = ByteBuffer()
         count(0)
@@ -104,7 +104,7 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard event is ServerStops else { return context.fireUserInboundEventTriggered(event) }
+        guard event is ServerShutdownEvent else { return context.fireUserInboundEventTriggered(event) }
         end(context)
     }
 
@@ -112,36 +112,36 @@ final class RedisHandler: ChannelInboundHandler {
 
     // MARK: Commands
 
-    private var mayBegin: Bool {
+    private var canStartCommand: Bool {
         isWritable && blocked == nil && rollback == nil && queue.count < window && queue.waitingBytes < Self.bytesMax
-            && runningBytes < Self.bytesMax
+            && inFlightBytes < Self.bytesMax
     }
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.
-    private func proceed(_ context: ChannelHandlerContext) {
+    private func processPending(_ context: ChannelHandlerContext) {
         // Writing can change the channel's writability and re-enter this method. The outer call then runs another iteration.
-        hasNews = true
-        guard !isProceeding else { return }
-        isProceeding = true
-        while hasNews {
-            hasNews = false
+        needsAnotherPass = true
+        guard !isProcessing else { return }
+        isProcessing = true
+        while needsAnotherPass {
+            needsAnotherPass = false
             // Flushing completed replies makes room for more commands.
             flush(context)
-            let needsInput = understand(context)
+            let needsInput = parseAndDispatch(context)
             startBatches(context)
             flush(context)
             // If input is still buffered, go around again, because no other event would start those commands.
-            if !needsInput, !isEnding, mayBegin { hasNews = true }
+            if !needsInput, !isDraining, canStartCommand { needsAnotherPass = true }
         }
-        isProceeding = false
+        isProcessing = false
         // Drop the reference to the buffer so that the channel can reuse its memory for the next read.
         if input.readableBytes == 0 { input = ByteBuffer() }
-        read(context, isEnding || mayBegin)
+        read(context, isDraining || canStartCommand)
     }
 
     /// Parses and dispatches buffered commands. Returns whether it processed all of the input.
-    private func understand(_ context: ChannelHandlerContext) -> Bool {
-        while !isEnding, mayBegin {
+    private func parseAndDispatch(_ context: ChannelHandlerContext) -> Bool {
+        while !isDraining, canStartCommand {
             do throws(ProtocolError) {
                 guard try parser.next(&input) else {
                     try countInput()
@@ -154,8 +154,10 @@ final class RedisHandler: ChannelInboundHandler {
             }
             server.commands.wrappingAdd(1, ordering: .relaxed)
             let wasAuthenticated = session.isAuthenticated
-            perform(session.understand(parser.command, server), context)
-            if session.isAuthenticated != wasAuthenticated { parser.limits = session.isAuthenticated ? server.limits.parser : .stranger }
+            perform(session.interpret(parser.command, server), context)
+            if session.isAuthenticated != wasAuthenticated {
+                parser.limits = session.isAuthenticated ? server.limits.parser : .unauthenticated
+            }
             if output.buffer.readableBytes >= Self.outputBytes { flush(context) }
         }
         return false
@@ -202,7 +204,7 @@ final class RedisHandler: ChannelInboundHandler {
         }
     }
 
-    private func access(_ scope: Work.Concern) -> ReplyQueue.Access {
+    private func access(_ scope: Work.KeyScope) -> ReplyQueue.Access {
         switch scope {
         case .nothing: .nothing
         case .all: .all
@@ -231,13 +233,13 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func start(_ access: ReplyQueue.Access, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> Reply) {
         let byteCount = parser.command.bytes.readableBytes
-        runningBytes += byteCount
+        inFlightBytes += byteCount
         start([queue.start(access, session.version)], byteCount, context) { [await body()] }
     }
 
     private func add(_ step: KeyStep, to kind: CommandBatch.Kind, _ database: Int, _ access: ReplyQueue.Access) {
         let byteCount = parser.command.bytes.readableBytes
-        runningBytes += byteCount
+        inFlightBytes += byteCount
         let open = batches.firstIndex { $0.kind == kind && $0.database == database }
         if open == nil { batches.append(CommandBatch(kind, database: database)) }
         batches[open ?? batches.count - 1].append(step, number: queue.start(access, session.version), byteCount: byteCount)
@@ -247,13 +249,13 @@ final class RedisHandler: ChannelInboundHandler {
         // If a batch fails to start, that can unblock a command, which may in turn open a new batch.
         while let batch = batches.popLast() {
             let runner = server.runner(batch.database)
-            start(batch.numbers, batch.byteCount, context) { await runner.run(batch) }
+            start(batch.sequenceNumbers, batch.byteCount, context) { await runner.run(batch) }
         }
     }
 
     /// Runs `body` in a task and queues its replies.
     /// - Parameter numbers: The sequence numbers of the commands that `body` answers, in order.
-    /// - Parameter byteCount: The size of those commands, as added to ``runningBytes``.
+    /// - Parameter byteCount: The size of those commands, as added to ``inFlightBytes``.
     private func start(
         _ numbers: [Int], _ byteCount: Int, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> [Reply]
     ) {
@@ -263,7 +265,7 @@ final class RedisHandler: ChannelInboundHandler {
             loop.execute {
                 let (handler, context) = bound.value
                 handler.finish(numbers, replies, byteCount, context)
-                if !handler.isClosed { handler.proceed(context) }
+                if !handler.isClosed { handler.processPending(context) }
             }
         }
         guard isStarted == nil else { return }
@@ -272,10 +274,10 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     private func finish(_ numbers: [Int], _ replies: [Reply], _ byteCount: Int, _ context: ChannelHandlerContext) {
-        runningBytes -= byteCount
-        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .noList { session.restore(checkpoint, server) }
+        inFlightBytes -= byteCount
+        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .nullList { session.restore(checkpoint, server) }
         for (number, reply) in zip(numbers, replies) {
-            window = reply.byteCount > Self.longReply ? max(1, window / 2) : min(Self.runningMax, window + 1)
+            window = reply.byteCount > Self.largeReplyBytes ? max(1, window / 2) : min(Self.inFlightMax, window + 1)
             queue.finish(number, reply)
         }
         guard !isClosed, let (work, access) = blocked, queue.mayStart(access) else { return }
@@ -291,7 +293,7 @@ final class RedisHandler: ChannelInboundHandler {
             if output.buffer.readableBytes >= Self.outputBytes { send(context) }
         }
         send(context)
-        if isEnding, !isClosed, queue.isEmpty, blocked == nil { close(context) }
+        if isDraining, !isClosed, queue.isEmpty, blocked == nil { close(context) }
     }
 
     private func send(_ context: ChannelHandlerContext) {
@@ -307,8 +309,8 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// Stops accepting commands and closes the connection once those already started have been answered.
     private func end(_ context: ChannelHandlerContext) {
-        guard !isEnding else { return }
-        isEnding = true
+        guard !isDraining else { return }
+        isDraining = true
         flush(context)
     }
 
@@ -333,7 +335,7 @@ final class RedisHandler: ChannelInboundHandler {
     private func countInput() throws(ProtocolError) {
         count(parser.isWithinCommand ? input.readableBytes : 0)
         guard countedBytes > 0, server.inputBytes.load(ordering: .relaxed) > server.limits.inputBytesMax else { return }
-        try parser.drop(&input, .noRoom)
+        try parser.drop(&input, .inputBufferFull)
         // Skip the bytes that have already arrived, which frees their memory.
         _ = try parser.next(&input)
         count(0)
@@ -349,4 +351,4 @@ final class RedisHandler: ChannelInboundHandler {
 }
 
 /// The user event that the port fires on every connection at shutdown. Each connection answers its started commands and then closes.
-struct ServerStops: Sendable {}
+struct ServerShutdownEvent: Sendable {}

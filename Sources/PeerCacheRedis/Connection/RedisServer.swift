@@ -31,7 +31,7 @@ final class RedisServer: Sendable {
 
     let commands = Atomic<Int>(0)
     let connections = Atomic<Int>(0)
-    let connectionsEver = Atomic<Int>(0)
+    let totalConnections = Atomic<Int>(0)
     let connectionsRefused = Atomic<Int>(0)
     let readFailures = ReadFailures()
     private let runners: [KeyRunner]
@@ -62,7 +62,7 @@ final class RedisServer: Sendable {
     func runner(_ database: Int) -> KeyRunner { runners[database] }
 
     /// Records a session for `CLIENT LIST`, unless its connection has closed.
-    func note(_ session: Session) {
+    func recordSession(_ session: Session) {
         var session = session
         (session.transaction, session.watched) = (nil, nil)
         clients.withLock { if $0[session.id] != nil { $0[session.id] = session } }

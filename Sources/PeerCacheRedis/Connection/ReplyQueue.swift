@@ -8,10 +8,10 @@ struct ReplyQueue {
         var keys: [Int] = []
         var isWrite = false
         /// Whether the command involves all keys.
-        var concernsAll = false
+        var coversAllKeys = false
 
         static let nothing = Access()
-        static let all = Access(concernsAll: true)
+        static let all = Access(coversAllKeys: true)
     }
 
     private struct Entry {
@@ -24,7 +24,7 @@ struct ReplyQueue {
     /// The sequence number of the first entry.
     private var first = 0
     /// The number of in-flight readers of each key hash, or -1 if a write is in flight.
-    private var users: [Int: Int] = [:]
+    private var inFlightByKey: [Int: Int] = [:]
     private var running = 0
     private var runningForAll = 0
     /// The total size of the completed replies that are still queued.
@@ -36,16 +36,16 @@ struct ReplyQueue {
     /// Returns whether a command can start without conflicting with the commands in flight.
     func mayStart(_ access: Access) -> Bool {
         if running == 0 { return true }
-        if access.concernsAll { return false }
+        if access.coversAllKeys { return false }
         if access.keys.isEmpty { return true }
-        return runningForAll == 0 && access.keys.allSatisfy { key in users[key].map { $0 > 0 && !access.isWrite } ?? true }
+        return runningForAll == 0 && access.keys.allSatisfy { key in inFlightByKey[key].map { $0 > 0 && !access.isWrite } ?? true }
     }
 
     /// Registers a command as in flight and returns the sequence number to pass to `finish`.
     mutating func start(_ access: Access, _ version: RespVersion) -> Int {
         running += 1
-        if access.concernsAll { runningForAll += 1 }
-        for key in access.keys { users[key] = access.isWrite ? -1 : users[key, default: 0] + 1 }
+        if access.coversAllKeys { runningForAll += 1 }
+        for key in access.keys { inFlightByKey[key] = access.isWrite ? -1 : inFlightByKey[key, default: 0] + 1 }
         entries.append(Entry(access: access, version: version))
         return first + entries.count - 1
     }
@@ -56,10 +56,10 @@ struct ReplyQueue {
         guard entries[index].reply == nil else { return }
         let access = entries[index].access
         running -= 1
-        if access.concernsAll { runningForAll -= 1 }
+        if access.coversAllKeys { runningForAll -= 1 }
         for key in access.keys {
-            let left = access.isWrite ? 0 : users[key, default: 1] - 1
-            users[key] = left > 0 ? left : nil
+            let left = access.isWrite ? 0 : inFlightByKey[key, default: 1] - 1
+            inFlightByKey[key] = left > 0 ? left : nil
         }
         entries[index].access = .nothing
         entries[index].reply = reply
@@ -93,7 +93,7 @@ extension Reply {
         switch self {
         case .bytes(let bytes): bytes.readableBytes
         case .status(let text), .error(let text), .text(let text), .decimal(let text): text.utf8.count
-        case .integer, .null, .noList: 0
+        case .integer, .null, .nullList: 0
         case .list(let items), .set(let items), .map(let items), .pairs(let items): items.reduce(0) { $0 + 16 + $1.byteCount }
         }
     }

@@ -35,14 +35,14 @@ struct Session: Sendable {
     mutating func restore(_ checkpoint: Checkpoint, _ server: RedisServer) {
         (database, name) = (checkpoint.database, checkpoint.name)
         (library, libraryVersion) = (checkpoint.library, checkpoint.libraryVersion)
-        server.note(self)
+        server.recordSession(self)
     }
 }
 
 /// A parsed and validated command in the form in which ``RedisHandler`` executes it.
 enum Work: Sendable {
     /// The keys that a task involves. A client's commands on the same keys take effect in the order in which they were sent.
-    enum Concern: Sendable {
+    enum KeyScope: Sendable {
         case nothing, all
         case some([[UInt8]], database: Int, isWrite: Bool)
     }
@@ -51,7 +51,7 @@ enum Work: Sendable {
     case keys(KeyPlan, database: Int)
     case atomic(AtomicCommand)
     /// Asynchronous work that runs in its own task.
-    case task(Concern, @Sendable () async -> Reply)
+    case task(KeyScope, @Sendable () async -> Reply)
     case transaction(Transaction)
     /// Closes the connection after sending the reply, if there is one.
     case close(Reply?)
@@ -59,22 +59,22 @@ enum Work: Sendable {
 
 extension Session {
     /// Interprets a command in the context of this session and returns the work to perform.
-    mutating func understand(_ arguments: Arguments, _ server: RedisServer) -> Work {
+    mutating func interpret(_ arguments: Arguments, _ server: RedisServer) -> Work {
         if let problem = arguments.problem { return refuse(CommandError(problem)) }
         guard let index = arguments.withBytes(0, { CommandTable.all.index($0) }) else {
             // A web page can make a browser send an HTTP request to this port. Disconnect so that its body is not run as commands.
             if arguments.has("POST", at: 0) || arguments.has("HOST:", at: 0) { return .close(nil) }
-            return refuse(isAuthenticated ? Refusals.error(for: arguments) : .notAuthenticated)
+            return refuse(isAuthenticated ? UnsupportedCommands.error(for: arguments) : .notAuthenticated)
         }
         let command = CommandTable.all.commands[index]
-        guard isAuthenticated || command.flags.contains(.isForStrangers) else { return refuse(.notAuthenticated) }
-        guard command.takes(count: arguments.count) else { return refuse(.wrongCount(command.name)) }
-        if let work = refuseMissing(arguments, command, server) { return work }
+        guard isAuthenticated || command.flags.contains(.allowedBeforeAuth) else { return refuse(.notAuthenticated) }
+        guard command.acceptsArgumentCount(count: arguments.count) else { return refuse(.wrongCount(command.name)) }
+        if let work = rejectOversizedArgument(arguments, command, server) { return work }
         switch command.action {
         case .quit: return .close(.ok)
         case .reset:
             self = Session(id: id, address: address, isAuthenticated: !server.hasPassword)
-            server.note(self)
+            server.recordSession(self)
             return .reply(.status("RESET"))
         case .multi:
             if transaction != nil { return .reply(.error("ERR MULTI calls can not be nested")) }
@@ -89,7 +89,7 @@ extension Session {
             guard var transaction else { return .reply(.error("ERR EXEC without MULTI")) }
             transaction.watched = watched
             (self.transaction, watched) = (nil, nil)
-            if transaction.isBroken {
+            if transaction.hasQueueError {
                 restore(transaction.checkpoint, server)
                 return .reply(.error("EXECABORT Transaction discarded because of previous errors."))
             }
@@ -139,17 +139,17 @@ extension Session {
     }
 
     private mutating func refuse(_ error: CommandError) -> Work {
-        transaction?.isBroken = true
+        transaction?.hasQueueError = true
         return .reply(.error(error.text))
     }
 
     /// Rejects a command with an oversized argument that the parser discarded. If the command would have overwritten a value, that value is
     /// removed, because some programs ignore the error and would keep reading the stale value.
-    private mutating func refuseMissing(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
-        guard let index = (0..<arguments.count).first(where: { arguments.isMissing($0) }) else { return nil }
+    private mutating func rejectOversizedArgument(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
+        guard let index = (0..<arguments.count).first(where: { arguments.isDiscarded($0) }) else { return nil }
         let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimit)")
-        let keys = command.keys.indices(count: arguments.count).filter { !arguments.isMissing($0) }
-        guard command.replaces, !keys.isEmpty, transaction == nil else { return refuse(error) }
+        let keys = command.keys.indices(count: arguments.count).filter { !arguments.isDiscarded($0) }
+        guard command.overwritesValue, !keys.isEmpty, transaction == nil else { return refuse(error) }
         let drop = KeyOperation.change { state throws(CommandError) -> Reply in
             state.remove()
             return .error(error.text)
@@ -161,11 +161,11 @@ extension Session {
 extension CommandError {
     static let notAuthenticated = CommandError("NOAUTH Authentication required.")
 
-    init(_ problem: Arguments.Problem) {
+    init(_ problem: Arguments.DiscardReason) {
         switch problem {
         case .tooManyArguments: self.init("ERR the command has too many arguments. Split it into smaller commands")
         case .tooLong: self.init("ERR the command is too long. Split it into smaller commands")
-        case .noRoom: self.init("TRYAGAIN the server's input buffers are full")
+        case .inputBufferFull: self.init("TRYAGAIN the server's input buffers are full")
         }
     }
 }

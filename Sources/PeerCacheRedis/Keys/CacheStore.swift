@@ -18,11 +18,11 @@ final class CacheStore: KeyStore {
         self.cache = cache
     }
 
-    var loads: Bool { cache.loads || hasLoadFailed.load(ordering: .relaxed) }
+    var hasLoader: Bool { cache.hasLoader || hasLoadFailed.load(ordering: .relaxed) }
 
-    var unansweredReads: Int { cache.unansweredReads }
+    var failedReads: Int { cache.unansweredReads }
 
-    func get(_ key: [UInt8]) async throws -> HeldValue? {
+    func get(_ key: [UInt8]) async throws -> StoredValue? {
         try await cache.waitToRead([key])
         return try await cache.get(key).map { expiry.value($0, readAt: cache.now) }
     }
@@ -59,12 +59,12 @@ final class CacheStore: KeyStore {
 
     func removeAll() async throws { try await cache.removeAll() }
 
-    func change<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {
+    func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         try await cache.change(key) { try translate($0, decide) }
     }
 
     private func translate<Result>(
-        _ held: ByteCache.Held?, _ decide: (HeldValue?) throws -> (KeyChange, Result)
+        _ held: ByteCache.Entry?, _ decide: (StoredValue?) throws -> (KeyChange, Result)
     ) rethrows -> (ByteCache.Change, Result) {
         let value = held.map { expiry.value($0, readAt: cache.now) }, (change, result) = try decide(value)
         return (expiry.change(change, of: held, hasDefaultTTL: value?.hasDefaultTTL ?? false), result)
@@ -105,7 +105,7 @@ final class CacheStore: KeyStore {
         return tags.isEmpty && cache.setNow(key, value, ttl: ttl)
     }
 
-    func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) -> (KeyChange, Result)) throws -> Result? {
+    func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) -> (KeyChange, Result)) throws -> Result? {
         try cache.changeNow(key) { translate($0, decide) }
     }
 }

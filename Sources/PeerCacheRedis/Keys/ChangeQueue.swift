@@ -8,17 +8,17 @@ final class ChangeQueue: Sendable {
     /// One update of a key. It may run several times, so it must depend only on the state passed to it.
     typealias Body = @Sendable (inout KeyState) -> [Reply]
 
-    private struct Waiting: Sendable {
+    private struct PendingChange: Sendable {
         let body: Body
         /// The deadline in monotonic nanoseconds.
         let deadline: Int64
-        let continuation: UnsafeContinuation<Turn, Never>
+        let continuation: UnsafeContinuation<Wakeup, Never>
     }
-    private enum Turn: Sendable {
+    private enum Wakeup: Sendable {
         /// Another caller ran this update as part of its batch.
         case done(Result<[Reply], any Error>)
         /// The caller is now the leader and must apply its own update together with these.
-        case lead([Waiting])
+        case lead([PendingChange])
     }
 
     /// Identifies a queue. A batch runs on its leader's thread, so scripts are only combined with other scripts.
@@ -28,7 +28,7 @@ final class ChangeQueue: Sendable {
     }
 
     /// The queued updates of each lane. A lane has an entry, possibly empty, while one of its batches is in progress.
-    private let waiting = Lock<[Lane: [Waiting]]>([:])
+    private let waiting = Lock<[Lane: [PendingChange]]>([:])
     private static let countMax = 256
     /// The time limit for running a batch, because scripts can be slow. Updates that have not started by then move to the next batch.
     private static let nanosecondsMax: Int64 = 20_000_000
@@ -37,13 +37,13 @@ final class ChangeQueue: Sendable {
         _ key: [UInt8], in store: any KeyStore, _ limits: ServerLimits, isScript: Bool = false, _ body: @escaping Body
     ) async throws -> [Reply] {
         let lane = Lane(key: key, isScript: isScript), deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
-        let wakeup = await withUnsafeContinuation { (continuation: UnsafeContinuation<Turn, Never>) in
+        let wakeup = await withUnsafeContinuation { (continuation: UnsafeContinuation<Wakeup, Never>) in
             let isFirst = waiting.withLock { waiting in
                 let isFirst = waiting[lane] == nil
                 if isFirst {
                     waiting[lane] = []
                 } else {
-                    waiting[lane]?.append(Waiting(body: body, deadline: deadline, continuation: continuation))
+                    waiting[lane]?.append(PendingChange(body: body, deadline: deadline, continuation: continuation))
                 }
                 return isFirst
             }
@@ -52,10 +52,10 @@ final class ChangeQueue: Sendable {
         switch wakeup {
         case .done(let result): return try result.get()
         case .lead(var followers):
-            defer { pass(lane, followers) }
+            defer { promoteNextLeader(lane, followers) }
             do {
                 let bodies = [body] + followers.map(\.body)
-                func decide(_ held: HeldValue?) -> (KeyChange, [[Reply]]) {
+                func decide(_ held: StoredValue?) -> (KeyChange, [[Reply]]) {
                     var state = KeyState(held, limits), replies: [[Reply]] = []
                     let end = ClusterClock.monotonicNanoseconds + Self.nanosecondsMax
                     for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < end { replies.append(body(&state)) }
@@ -81,7 +81,7 @@ final class ChangeQueue: Sendable {
     }
 
     /// Makes the next waiting caller the leader of a new batch. `left` holds the updates that the previous batch did not complete.
-    private func pass(_ lane: Lane, _ left: [Waiting]) {
+    private func promoteNextLeader(_ lane: Lane, _ left: [PendingChange]) {
         let next = waiting.withLock { waiting in
             let all = left + (waiting[lane] ?? []), next = Array(all.prefix(Self.countMax))
             waiting[lane] = next.isEmpty ? nil : Array(all.dropFirst(next.count))

@@ -9,18 +9,18 @@ enum CollectionValue: String, CaseIterable {
     case zset = "PeerCacheZset1"
 
     /// Whether an oversized write keeps the existing elements. A hash is cached as a whole, so it is removed like an oversized string.
-    var staysWhenFull: Bool { self != .hash }
+    var keepsElementsOnOverflow: Bool { self != .hash }
 
     /// The type marker. No UTF-8 text starts with these bytes, and other values are very unlikely to.
-    private var mark: [UInt8] { [0x00, 0xFF] + Array(rawValue.utf8) }
+    private var marker: [UInt8] { [0x00, 0xFF] + Array(rawValue.utf8) }
 
     /// A quick check for the marker. If it returns false, the value is definitely a string.
-    static func mayBe(_ value: UnsafeRawBufferPointer) -> Bool { value.count >= 16 && value[0] == 0x00 && value[1] == 0xFF }
+    static func mayBeCollection(_ value: UnsafeRawBufferPointer) -> Bool { value.count >= 16 && value[0] == 0x00 && value[1] == 0xFF }
 
     /// Reads the type from the marker, or returns nil if the value is a string.
     init?(of value: ByteBuffer) {
-        guard value.withUnsafeReadableBytes(Self.mayBe),
-            let kind = Self.allCases.first(where: { kind in value.withUnsafeReadableBytes { $0.starts(with: kind.mark) } })
+        guard value.withUnsafeReadableBytes(Self.mayBeCollection),
+            let kind = Self.allCases.first(where: { kind in value.withUnsafeReadableBytes { $0.starts(with: kind.marker) } })
         else { return nil }
         self = kind
     }
@@ -29,10 +29,10 @@ enum CollectionValue: String, CaseIterable {
     static func type(of value: ByteBuffer) -> String { CollectionValue(of: value).map { "\($0)" } ?? "string" }
 
     /// Decodes the elements of a collection. A missing value has no elements.
-    func texts(of value: ByteBuffer?) throws(CommandError) -> [ByteBuffer] {
+    func elements(of value: ByteBuffer?) throws(CommandError) -> [ByteBuffer] {
         guard var value else { return [] }
         guard Self(of: value) == self else { throw .wrongType }
-        value.moveReaderIndex(forwardBy: mark.count)
+        value.moveReaderIndex(forwardBy: marker.count)
         var texts: [ByteBuffer] = []
         while value.readableBytes > 0 {
             guard let text = value.readLengthPrefixedSlice(as: UInt32.self) else { throw .wrongType }
@@ -43,8 +43,8 @@ enum CollectionValue: String, CaseIterable {
 
     func value(of texts: [ByteBuffer]) -> ByteBuffer {
         var value = ByteBuffer()
-        value.reserveCapacity(mark.count + texts.reduce(0) { $0 + 4 + $1.readableBytes })
-        value.writeBytes(mark)
+        value.reserveCapacity(marker.count + texts.reduce(0) { $0 + 4 + $1.readableBytes })
+        value.writeBytes(marker)
         for text in texts {
             value.writeInteger(UInt32(truncatingIfNeeded: text.readableBytes))
             value.writeImmutableBuffer(text)

@@ -35,8 +35,8 @@ struct ExpiryPolicy: Sendable {
     }
 
     /// Converts a cache entry for clients. `readAt` is the cluster time of the read, and is only evaluated if there is a default TTL.
-    func value(_ held: ByteCache.Held, readAt: @autoclosure () -> Stamp) -> HeldValue {
-        var value = HeldValue(value: held.value, ttl: nil, stamp: held.stamp)
+    func value(_ held: ByteCache.Entry, readAt: @autoclosure () -> Stamp) -> StoredValue {
+        var value = StoredValue(value: held.value, ttl: nil, stamp: held.stamp)
         guard let left = held.ttl else { return value }
         if let defaultTTL, held.tags.isEmpty {
             let lifetime = left + .milliseconds(Int64(readAt().milliseconds) - Int64(held.stamp.milliseconds))
@@ -50,7 +50,7 @@ struct ExpiryPolicy: Sendable {
     /// Converts a command's change to the change to apply to the cache.
     /// - Parameter held: The entry that is being replaced.
     /// - Parameter hasDefaultTTL: Whether ``value(_:readAt:)`` found that entry to have the default TTL.
-    func change(_ change: KeyChange, of held: ByteCache.Held?, hasDefaultTTL: Bool) -> ByteCache.Change {
+    func change(_ change: KeyChange, of held: ByteCache.Entry?, hasDefaultTTL: Bool) -> ByteCache.Change {
         switch change {
         case .keep: return .keep
         case .remove: return .remove

@@ -7,12 +7,12 @@ struct HashValue: Sendable {
     private(set) var fields: [(name: ByteBuffer, value: ByteBuffer)] = []
     private(set) var isChanged = false
     /// Maps each name to its position in `fields`. It is empty until ``index()`` is called, because a few linear searches are cheaper.
-    private var places: [ByteBuffer: Int] = [:]
+    private var indexByName: [ByteBuffer: Int] = [:]
 
     /// Decodes a stored value. A missing value produces an empty collection.
     init(_ value: ByteBuffer?, _ kind: CollectionValue = .hash) throws(CommandError) {
         self.kind = kind
-        let texts = try kind.texts(of: value)
+        let texts = try kind.elements(of: value)
         guard texts.count % 2 == 0 else { throw .wrongType }
         fields = stride(from: 0, to: texts.count, by: 2).map { (texts[$0], texts[$0 + 1]) }
     }
@@ -20,24 +20,24 @@ struct HashValue: Sendable {
     var bytes: ByteBuffer { kind.value(of: fields.flatMap { [$0.name, $0.value] }) }
 
     subscript(_ name: ByteBuffer) -> ByteBuffer? {
-        places.isEmpty ? fields.first { $0.name == name }?.value : places[name].map { fields[$0].value }
+        indexByName.isEmpty ? fields.first { $0.name == name }?.value : indexByName[name].map { fields[$0].value }
     }
 
     /// Builds the name index. Call this before looking up many fields.
     mutating func index() {
-        guard places.isEmpty else { return }
-        for (place, field) in fields.enumerated() { places[field.name] = place }
+        guard indexByName.isEmpty else { return }
+        for (place, field) in fields.enumerated() { indexByName[field.name] = place }
     }
 
     /// Sets a field and returns whether it is new.
     mutating func set(_ name: ByteBuffer, _ value: ByteBuffer) -> Bool {
         isChanged = true
         index()
-        if let place = places[name] {
+        if let place = indexByName[name] {
             fields[place].value = value
             return false
         }
-        places[name] = fields.count
+        indexByName[name] = fields.count
         fields.append((name, value))
         return true
     }
@@ -46,7 +46,7 @@ struct HashValue: Sendable {
     mutating func remove(_ names: Set<ByteBuffer>) -> Int {
         let rest = fields.filter { !names.contains($0.name) }, removed = fields.count - rest.count
         if removed == 0 { return 0 }
-        (fields, places, isChanged) = (rest, [:], true)
+        (fields, indexByName, isChanged) = (rest, [:], true)
         return removed
     }
 }

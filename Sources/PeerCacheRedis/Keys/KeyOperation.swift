@@ -13,13 +13,13 @@ struct KeyState {
     /// Whether a plain `SET` has replaced the value.
     fileprivate(set) var isOverwritten = false
     /// Whether the key keeps its original expiry time. If so, the TTL is not rewritten, because each rewrite would shift it slightly.
-    private var keepsEnd: Bool
+    private var keepsExpiry: Bool
     private var hasDefaultTTL: Bool
     /// Whether the key is exempt from the database's default TTL.
     private var isPersistent: Bool
 
-    init(_ held: HeldValue?, _ limits: ServerLimits = .init()) {
-        (value, ttl, stamp, keepsEnd, self.limits) = (held?.value, held?.ttl, held?.stamp, held != nil, limits)
+    init(_ held: StoredValue?, _ limits: ServerLimits = .init()) {
+        (value, ttl, stamp, keepsExpiry, self.limits) = (held?.value, held?.ttl, held?.stamp, held != nil, limits)
         (hasDefaultTTL, isPersistent) = (held?.hasDefaultTTL ?? false, held != nil && held?.ttl == nil)
     }
 
@@ -32,7 +32,7 @@ struct KeyState {
     var change: KeyChange {
         guard isChanged else { return .keep }
         guard let value else { return .remove }
-        return keepsEnd ? .replace(value) : isPersistent ? .persist(value) : .store(value, ttl: ttl)
+        return keepsExpiry ? .replace(value) : isPersistent ? .persist(value) : .store(value, ttl: ttl)
     }
 
     /// Returns the value as a string, or throws `WRONGTYPE` if the key holds a collection.
@@ -46,7 +46,7 @@ struct KeyState {
         // Cap the TTL so that commands can add the current time to it without overflowing.
         let ttl = ttl.map { min($0, .milliseconds(Int64.max / 2)) }
         if let ttl, ttl <= .zero { return remove() }
-        (self.value, self.ttl, isChanged, keepsEnd) = (value, ttl, true, false)
+        (self.value, self.ttl, isChanged, keepsExpiry) = (value, ttl, true, false)
         (hasDefaultTTL, isPersistent) = (false, false)
     }
 
@@ -55,7 +55,7 @@ struct KeyState {
 
     /// Like ``replace(_:)``, but for a collection. An oversized list, set or sorted set throws an error and keeps its old elements.
     mutating func replace(_ value: ByteBuffer, _ kind: CollectionValue) throws(CommandError) {
-        if kind.staysWhenFull, value.readableBytes > limits.valueBytesMax { throw tooLong(value.readableBytes) }
+        if kind.keepsElementsOnOverflow, value.readableBytes > limits.valueBytesMax { throw tooLong(value.readableBytes) }
         replace(value)
     }
 
@@ -80,7 +80,7 @@ struct KeyState {
     }
 
     mutating func remove() {
-        (value, ttl, isChanged, keepsEnd) = (nil, nil, true, false)
+        (value, ttl, isChanged, keepsExpiry) = (nil, nil, true, false)
         (hasDefaultTTL, isPersistent) = (false, false)
     }
 
@@ -99,7 +99,7 @@ enum KeyOperation: Sendable {
     /// A read-only operation that needs only the value.
     case read(@Sendable (KeyState) throws(CommandError) -> Reply)
     /// A read-only operation that needs the remaining TTL.
-    case readLife(@Sendable (KeyState) throws(CommandError) -> Reply)
+    case readTTL(@Sendable (KeyState) throws(CommandError) -> Reply)
     /// Replaces the value unconditionally. The reply is `OK`.
     case store(ByteBuffer, ttl: Duration?)
     /// Removes the key. The reply is 1 if it existed.
@@ -109,7 +109,7 @@ enum KeyOperation: Sendable {
 
     var isRead: Bool {
         switch self {
-        case .text, .read, .readLife: true
+        case .text, .read, .readTTL: true
         case .store, .remove, .change: false
         }
     }
@@ -117,7 +117,7 @@ enum KeyOperation: Sendable {
     var isReadOfValue: Bool {
         switch self {
         case .text, .read: true
-        case .readLife, .store, .remove, .change: false
+        case .readTTL, .store, .remove, .change: false
         }
     }
 
@@ -126,7 +126,7 @@ enum KeyOperation: Sendable {
     var needsValue: Bool {
         switch self {
         case .text, .read, .change: true
-        case .readLife, .store, .remove: false
+        case .readTTL, .store, .remove: false
         }
     }
 
@@ -134,7 +134,7 @@ enum KeyOperation: Sendable {
         do throws(CommandError) {
             switch self {
             case .text: return .value(try state.string())
-            case .read(let body), .readLife(let body): return try body(state)
+            case .read(let body), .readTTL(let body): return try body(state)
             case .store(let value, let ttl):
                 state.store(value, ttl: ttl)
                 state.isOverwritten = true

@@ -21,17 +21,17 @@ struct KeyRunner: Sendable {
     }
 
     /// The maximum number of keys that are updated concurrently.
-    private static let widthMax = 64
+    private static let concurrentChangesMax = 64
     /// The number of keys in the first batch of a read, when the size of the values is still unknown.
-    private static let firstRead = 256
+    private static let initialReadBatchSize = 256
     private static let readMax = 1024
     private static let collectionBytesNowMax = 4 << 10
 
-    private func state(_ held: HeldValue?) -> KeyState { KeyState(held, limits) }
+    private func state(_ held: StoredValue?) -> KeyState { KeyState(held, limits) }
 
     /// Runs a read-only step on a value that has been fetched, or on a missing key if the value is nil.
     private func reply(to step: KeyStep, value: ByteBuffer?) -> Reply {
-        var state = state(value.map { HeldValue(value: $0, ttl: nil) })
+        var state = state(value.map { StoredValue(value: $0, ttl: nil) })
         return step.operation.run(&state)
     }
 
@@ -42,7 +42,7 @@ struct KeyRunner: Sendable {
         guard plan.steps.count == 1, case .text = plan.steps[0].operation else { return false }
         var isText = true
         let isPresent = store.getNow(plan.steps[0].key) { value in
-            isText = !CollectionValue.mayBe(value)
+            isText = !CollectionValue.mayBeCollection(value)
             if isText { output.write(value) }
         }
         guard let isPresent, isText else { return false }
@@ -54,7 +54,7 @@ struct KeyRunner: Sendable {
     func runNow(_ plan: KeyPlan, _ progress: inout Progress) -> Reply? {
         if plan.steps.count == 1, case .single = plan.combination {
             // Most commands take this path, which avoids allocating the array of replies.
-            if let reply = refusal(of: plan.steps[0]) ?? runNow(plan.steps[0]) { return reply.limited }
+            if let reply = replyForOversizedKey(of: plan.steps[0]) ?? runNow(plan.steps[0]) { return reply.limited }
             progress.replies = [nil]
             return nil
         }
@@ -72,7 +72,7 @@ struct KeyRunner: Sendable {
     private func runNow(_ steps: [KeyStep], _ replies: inout [Reply?]) -> Bool {
         var bytes = 0
         for (index, step) in steps.enumerated() {
-            guard let reply = refusal(of: step) ?? runNow(step) else { return false }
+            guard let reply = replyForOversizedKey(of: step) ?? runNow(step) else { return false }
             replies[index] = reply
             if case .bytes(let value) = reply { bytes += value.readableBytes }
             if bytes > limits.replyBytesMax { return false }
@@ -89,7 +89,7 @@ struct KeyRunner: Sendable {
             // Decoding a large collection would hold up the event loop.
             if let value, value.readableBytes > Self.collectionBytesNowMax, CollectionValue(of: value) != nil { return nil }
             return reply(to: step, value: value)
-        case .store, .remove, .change, .readLife:
+        case .store, .remove, .change, .readTTL:
             do {
                 return try store.changeNow(step.key) { held in
                     var state = state(held)
@@ -111,12 +111,12 @@ struct KeyRunner: Sendable {
     /// Reads several keys without locks, and reads them again under locks if any of them was written in the meantime. A strict cache always
     /// needs the locks, so it performs the unlocked read only to run its loader.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
-        let skipsUnlockedRead = store.isStrict && !store.loads
-        let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.unansweredReads
+        let skipsUnlockedRead = store.isStrict && !store.hasLoader
+        let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.failedReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
         // The lock timeout starts before validation. If a read failed, it starts before the reads, because locking will probably fail too.
-        let lockStart = store.unansweredReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
+        let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
             let keys = Array(Set(keys(of: plan)))
@@ -131,10 +131,10 @@ struct KeyRunner: Sendable {
                 zip(plan.steps, replies).map { step, unlockedReply in
                     var state = state(locks[step.key].held)
                     // A loader may have returned a value that the cache did not keep.
-                    return !state.exists && !skipsUnlockedRead && store.loads ? unlockedReply : step.operation.run(&state)
+                    return !state.exists && !skipsUnlockedRead && store.hasLoader ? unlockedReply : step.operation.run(&state)
                 })
         } catch {
-            return hide(error) ?? plan.combine(plan.steps.map { self.reply(to: $0, value: nil) })
+            return errorReplyOrMiss(error) ?? plan.combine(plan.steps.map { self.reply(to: $0, value: nil) })
         }
     }
 
@@ -150,7 +150,7 @@ struct KeyRunner: Sendable {
         guard case .ok = plan.combination, plan.steps.count > 1 else { return nil }
         var values: [(key: [UInt8], value: ByteBuffer)] = []
         for step in plan.steps {
-            guard case .store(let value, nil) = step.operation, refusal(of: step) == nil else { return nil }
+            guard case .store(let value, nil) = step.operation, replyForOversizedKey(of: step) == nil else { return nil }
             values.append((step.key, value))
         }
         return values
@@ -159,7 +159,7 @@ struct KeyRunner: Sendable {
     /// Runs the steps that have no reply yet and returns the replies of all steps.
     func run(_ steps: [KeyStep], _ replies: [Reply?]? = nil) async -> [Reply] {
         var replies = replies ?? [Reply?](repeating: nil, count: steps.count)
-        for (index, step) in steps.enumerated() where replies[index] == nil { replies[index] = refusal(of: step) }
+        for (index, step) in steps.enumerated() where replies[index] == nil { replies[index] = replyForOversizedKey(of: step) }
         let open = steps.indices.filter { replies[$0] == nil }
         if open.count == 1 {
             replies[open[0]] = await run([steps[open[0]]], of: steps[open[0]].key).first
@@ -182,12 +182,12 @@ struct KeyRunner: Sendable {
             }
             return await store.setEach(values, ttl: ttl).map { $0.map { .error(CommandError($0).text) } ?? .ok }
         // If one load failed, retrying the batch key by key would run that loader again.
-        case .read where store.loads: return await runEach(steps)
-        case .read: return await store.withReadDeadline(keyCount: steps.count) { await readTogether(steps) }
+        case .read where store.hasLoader: return await runEach(steps)
+        case .read: return await store.withReadDeadline(keyCount: steps.count) { await readBatch(steps) }
         }
     }
 
-    private func readTogether(_ steps: [KeyStep]) async -> [Reply] {
+    private func readBatch(_ steps: [KeyStep]) async -> [Reply] {
         // If the batch fails, read each key separately so that one failing key does not affect the others.
         guard let values = try? await store.getMany(steps.map(\.key)) else { return await runEach(steps) }
         return zip(steps, values).map { reply(to: $0, value: $1).limited }
@@ -203,12 +203,12 @@ struct KeyRunner: Sendable {
     }
 
     private func read(_ open: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        var rest = open[...], count = Self.firstRead, bytes = 0
+        var rest = open[...], count = Self.initialReadBatchSize, bytes = 0
         while !rest.isEmpty {
             let batch = rest.prefix(count)
             rest = rest.dropFirst(count)
             var values = [ByteBuffer?](repeating: nil, count: batch.count), failure: Reply?
-            do { values = try await store.getMany(batch.map { steps[$0].key }) } catch { failure = hide(error) }
+            do { values = try await store.getMany(batch.map { steps[$0].key }) } catch { failure = errorReplyOrMiss(error) }
             for (index, value) in zip(batch, values) {
                 replies[index] = failure ?? reply(to: steps[index], value: value)
                 bytes += replies[index]?.byteCount ?? 0
@@ -241,7 +241,7 @@ struct KeyRunner: Sendable {
                 guard let group = waiting.popFirst() else { return }
                 tasks.addTask { (group, await run(group.map { steps[$0] }, of: steps[group[0]].key, totalBytes)) }
             }
-            for _ in 0..<Self.widthMax { startNext() }
+            for _ in 0..<Self.concurrentChangesMax { startNext() }
             while let (group, results) = await tasks.next() {
                 for (index, reply) in zip(group, results) { replies[index] = reply }
                 startNext()
@@ -258,8 +258,10 @@ struct KeyRunner: Sendable {
                 return [.ok]
             }
             if steps.allSatisfy(\.operation.isRead) {
-                var held: HeldValue?
-                do { held = try await store.get(key) } catch { if let failure = hide(error) { return steps.map { _ in failure } } }
+                var held: StoredValue?
+                do { held = try await store.get(key) } catch {
+                    if let failure = errorReplyOrMiss(error) { return steps.map { _ in failure } }
+                }
                 var state = state(held)
                 return totalBytes.run(steps, &state, keyBytes)
             }
@@ -273,14 +275,14 @@ struct KeyRunner: Sendable {
     // MARK: Errors
 
     /// Returns the reply for a step whose key is too long, or nil if the step may run. A read sees a missing key, and a write fails.
-    private func refusal(of step: KeyStep) -> Reply? {
+    private func replyForOversizedKey(of step: KeyStep) -> Reply? {
         guard step.key.count > limits.keyBytesMax else { return nil }
         return step.operation.isRead ? reply(to: step, value: nil) : .error(CommandError.keyTooLong(step.key, limits).text)
     }
 
     /// Returns the error reply for a failed read, or nil if the failure should be reported as a miss. Most failures become misses because
     /// few programs handle cache errors, whereas all of them can handle a miss.
-    private func hide(_ error: any Error) -> Reply? {
+    private func errorReplyOrMiss(_ error: any Error) -> Reply? {
         let code = (error as? PeerCacheError)?.code
         if error is LockedKeys.TooLarge || code == .incompatibleCache || code == .invalidConfiguration {
             return .error(CommandError(error).text)

@@ -3,7 +3,7 @@ internal import PeerCache
 internal import PeerCacheCore
 
 /// A stored value and its metadata, as the Redis commands see them.
-struct HeldValue: Sendable, Hashable {
+struct StoredValue: Sendable, Hashable {
     var value: ByteBuffer
     /// The remaining TTL, or nil if the value does not expire.
     var ttl: Duration?
@@ -33,7 +33,7 @@ enum KeyChange: Sendable, Hashable {
 
 /// The state of a key at the time it was locked.
 struct LockedEntry: Sendable {
-    var held: HeldValue?
+    var held: StoredValue?
     /// A stamp that changes with every write of the key, including a removal.
     var version = Stamp.zero
     /// The size of the largest value that the key's owner accepts.
@@ -60,10 +60,10 @@ protocol KeyLocks: Sendable {
 /// The cache operations on which the Redis commands are built. ``CacheStore`` implements them for a peer, and tests use an in-memory store.
 protocol KeyStore: Sendable {
     /// Whether reads of missing keys are known to run a loader.
-    var loads: Bool { get }
+    var hasLoader: Bool { get }
     /// The number of reads that returned a miss instead of an error, because the key's owner did not answer.
-    var unansweredReads: Int { get }
-    func get(_ key: [UInt8]) async throws -> HeldValue?
+    var failedReads: Int { get }
+    func get(_ key: [UInt8]) async throws -> StoredValue?
     /// Returns the values in the order of the keys.
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?]
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws
@@ -73,7 +73,7 @@ protocol KeyStore: Sendable {
     func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?]
     func removeAll() async throws
     /// Calls `decide` with the current value and applies the change that it returns. Calls it again if the value changed in the meantime.
-    func change<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result
+    func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result
     /// The timeout for a single-key command, in nanoseconds.
     var callTimeout: Int64 { get }
     /// Runs the operations of a command under its deadline, which is a monotonic time.
@@ -108,20 +108,20 @@ protocol KeyStore: Sendable {
     /// Writes the value locally if possible. If this returns false, nothing changed and the caller must use ``set(_:_:ttl:)``.
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool
     /// Applies the change locally if possible. If this returns nil, nothing changed and the caller must use ``change(_:_:)``.
-    func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) -> (KeyChange, Result)) throws -> Result?
+    func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) -> (KeyChange, Result)) throws -> Result?
 }
 
 extension KeyStore {
-    var unansweredReads: Int { 0 }
+    var failedReads: Int { 0 }
 
     /// Like ``change(_:_:)``, but if the key's owner rejects the value as too large, removes the old value as this peer would. The owner
     /// may have a lower size limit than this peer.
-    func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {
+    func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         var staysWhenFull = false
         do {
             return try await change(key) { held in
                 let (change, result) = try decide(held)
-                staysWhenFull = change.value.flatMap { CollectionValue(of: $0) }?.staysWhenFull ?? false
+                staysWhenFull = change.value.flatMap { CollectionValue(of: $0) }?.keepsElementsOnOverflow ?? false
                 return (change, result)
             }
         } catch let error as PeerCacheError where error.code == .valueTooLarge {

@@ -2,19 +2,19 @@ internal import NIOCore
 
 /// The arguments of one command, including its name at index 0. ``RespParser`` produces them as ranges of the received bytes.
 package struct Arguments: Sendable {
-    struct Place: Sendable, Hashable {
+    struct ByteRange: Sendable, Hashable {
         /// The offset from the reader index of `bytes`, or -1 if the argument was too long and was discarded.
         var start: Int
         var count: Int
     }
 
     var bytes = ByteBuffer()
-    var places: [Place] = []
+    var ranges: [ByteRange] = []
     /// The reason why the parser discarded the whole command, if it did.
-    package internal(set) var problem: Problem?
+    package internal(set) var problem: DiscardReason?
 
-    package enum Problem: Sendable, Hashable {
-        case tooManyArguments, tooLong, noRoom
+    package enum DiscardReason: Sendable, Hashable {
+        case tooManyArguments, tooLong, inputBufferFull
     }
 
     package init() {}
@@ -23,26 +23,26 @@ package struct Arguments: Sendable {
     package init(_ arguments: [[UInt8]]) { for argument in arguments { append(argument) } }
 
     mutating func append(_ argument: some Collection<UInt8>) {
-        places.append(Place(start: bytes.readableBytes, count: argument.count))
+        ranges.append(ByteRange(start: bytes.readableBytes, count: argument.count))
         bytes.writeBytes(argument)
     }
 
     mutating func removeAll() {
         bytes = ByteBuffer()
-        places.removeAll(keepingCapacity: places.capacity <= 1024)
+        ranges.removeAll(keepingCapacity: ranges.capacity <= 1024)
         problem = nil
     }
 
-    package var count: Int { places.count }
+    package var count: Int { ranges.count }
 
     /// Returns whether an argument was discarded because it was too long.
-    package func isMissing(_ index: Int) -> Bool { places[index].start < 0 }
+    package func isDiscarded(_ index: Int) -> Bool { ranges[index].start < 0 }
 
     /// Returns the length of an argument, even if it was discarded.
-    package func byteCount(_ index: Int) -> Int { places[index].count }
+    package func byteCount(_ index: Int) -> Int { ranges[index].count }
 
     func withBytes<Result>(_ index: Int, _ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
-        let place = places[index]
+        let place = ranges[index]
         return try bytes.withUnsafeReadableBytes { bytes in
             guard place.start >= 0 else { return try body(UnsafeRawBufferPointer(start: nil, count: 0)) }
             return try body(UnsafeRawBufferPointer(rebasing: bytes[place.start..<place.start + place.count]))
@@ -54,7 +54,7 @@ package struct Arguments: Sendable {
 
     /// Returns an argument as a slice that shares storage with the input buffer.
     func buffer(_ index: Int) -> ByteBuffer {
-        let place = places[index]
+        let place = ranges[index]
         guard place.start >= 0 else { return ByteBuffer() }
         return bytes.getSlice(at: bytes.readerIndex + place.start, length: place.count) ?? ByteBuffer()
     }

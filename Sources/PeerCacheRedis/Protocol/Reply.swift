@@ -14,7 +14,7 @@ package enum Reply: Sendable, Hashable {
     case decimal(String)
     case null
     /// A null array. RESP3 encodes it like ``null``.
-    case noList
+    case nullList
     case list([Reply])
     /// An unordered collection. RESP2 encodes it like ``list(_:)``.
     case set([Reply])

@@ -29,7 +29,7 @@ package struct ReplyWriter: Sendable {
             }
         case .decimal(let text): if version == .three { line(0x2C, text) } else { write(.string(text), version) }
         case .null: writeNull(version)
-        case .noList: if version == .three { writeNull(version) } else { buffer.writeStaticString("*-1\r\n") }
+        case .nullList: if version == .three { writeNull(version) } else { buffer.writeStaticString("*-1\r\n") }
         case .list(let items):
             writeListHead(items.count)
             for item in items { write(item, version) }

@@ -15,14 +15,16 @@ package struct RespParser: Sendable {
         /// The maximum total size of a command's arguments, including their length prefixes.
         package var commandBytesMax = 32 << 20
         /// Whether exceeding a limit closes the connection. This is set for unauthenticated clients.
-        package var isFinal = false
+        package var disconnectsOnViolation = false
 
         package init() {}
 
         /// The limits for unauthenticated clients, which leave just enough room for `AUTH` and `HELLO`.
-        static var stranger: Limits {
+        static var unauthenticated: Limits {
             var limits = Limits()
-            (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax, limits.isFinal) = (10, 16 << 10, 64 << 10, true)
+            (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax, limits.disconnectsOnViolation) = (
+                10, 16 << 10, 64 << 10, true
+            )
             return limits
         }
     }
@@ -98,8 +100,8 @@ package struct RespParser: Sendable {
                 if command.problem != nil {
                     step = .skipped(left: count + 2)
                 } else if count > limits.argumentBytesMax {
-                    if limits.isFinal { throw ProtocolError(reason: "unauthenticated bulk length") }
-                    command.places.append(.init(start: -1, count: count))
+                    if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated bulk length") }
+                    command.ranges.append(.init(start: -1, count: count))
                     step = .skipped(left: count + 2)
                 } else {
                     step = .argument(count: count)
@@ -109,7 +111,7 @@ package struct RespParser: Sendable {
                 guard input.getInteger(at: input.readerIndex + position + count, as: UInt16.self) == 0x0D0A else {
                     throw ProtocolError(reason: "expected CRLF after a bulk string of \(count) bytes")
                 }
-                command.places.append(.init(start: position, count: count))
+                command.ranges.append(.init(start: position, count: count))
                 position += count + 2
                 step = .length
             case .skipped(let left):
@@ -120,10 +122,10 @@ package struct RespParser: Sendable {
     }
 
     /// Discards the command that is being received. The rest of it is skipped, and `problem` is reported once the command is complete.
-    package mutating func drop(_ input: inout ByteBuffer, _ problem: Arguments.Problem) throws(ProtocolError) {
-        if limits.isFinal { throw ProtocolError(reason: "unauthenticated multibulk length") }
+    package mutating func drop(_ input: inout ByteBuffer, _ problem: Arguments.DiscardReason) throws(ProtocolError) {
+        if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated multibulk length") }
         if case .argument(let count) = step { step = .skipped(left: count + 2) }
-        command.places = []
+        command.ranges = []
         command.problem = problem
         input.moveReaderIndex(forwardBy: position)
         position = 0

@@ -3,26 +3,26 @@ internal import NIOCore
 /// A native implementation of a single-key script that caching libraries send. It needs no Lua interpreter and runs faster than Lua would.
 struct KnownScript: Sendable {
     /// The script's source, normalized by ``essence(of:)``.
-    private let essence: [UInt8]
+    private let normalizedSource: [UInt8]
     let argumentsMin: Int
     let operation: @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
 
     private init(
         _ text: String, _ argumentsMin: Int, _ operation: @escaping @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
-    ) { (essence, self.argumentsMin, self.operation) = (Self.essence(of: Array(text.utf8)), argumentsMin, operation) }
+    ) { (normalizedSource, self.argumentsMin, self.operation) = (Self.normalizedSource(of: Array(text.utf8)), argumentsMin, operation) }
 
     /// No known script is longer than this, so longer scripts need not be normalized.
     private static let textBytesMax = 4096
 
     static func find(_ text: [UInt8]) -> KnownScript? {
         guard text.count <= textBytesMax else { return nil }
-        let essence = essence(of: text)
-        return all.first { $0.essence == essence }
+        let essence = normalizedSource(of: text)
+        return all.first { $0.normalizedSource == essence }
     }
 
     /// Normalizes the details in which libraries differ: case, whitespace, quote style, comments, and whether `return 0` is in an `else`
     /// branch or follows the `end`.
-    static func essence(of text: [UInt8]) -> [UInt8] {
+    static func normalizedSource(of text: [UInt8]) -> [UInt8] {
         var essence: [UInt8] = [], rest = text[...]
         while let byte = rest.popFirst() {
             switch byte {
@@ -100,8 +100,8 @@ struct KnownScript: Sendable {
         return number
     }
 
-    private static func life(_ argument: ByteBuffer, _ unit: Expiry.Unit) throws(CommandError) -> Duration {
-        guard let life = Expiry.life(try number(argument), unit) else { throw .notInteger }
+    private static func ttl(_ argument: ByteBuffer, _ unit: Expiry.Unit) throws(CommandError) -> Duration {
+        guard let life = Expiry.ttl(try number(argument), unit) else { throw .notInteger }
         return life
     }
 
@@ -114,7 +114,7 @@ struct KnownScript: Sendable {
 
     private static func expireIfEqual(_ unit: Expiry.Unit) -> @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation {
         { arguments throws(CommandError) -> KeyOperation in
-            let life = try life(arguments[1], unit)
+            let life = try ttl(arguments[1], unit)
             return ifEqual(arguments[0]) { state in
                 state.expire(after: life)
                 return .integer(1)
@@ -124,7 +124,7 @@ struct KnownScript: Sendable {
 
     /// Adds to a lock's remaining TTL, or replaces the TTL if the third argument is not 0.
     private static func extend(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let more = try life(arguments[1], .milliseconds), replaces = arguments[2] != ByteBuffer(string: "0")
+        let more = try ttl(arguments[1], .milliseconds), replaces = arguments[2] != ByteBuffer(string: "0")
         return ifEqual(arguments[0]) { state in
             guard let left = state.ttl else { return .integer(0) }
             let life = replaces ? more : left + more
@@ -134,7 +134,7 @@ struct KnownScript: Sendable {
     }
 
     private static func reacquire(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let life = try life(arguments[1], .milliseconds)
+        let life = try ttl(arguments[1], .milliseconds)
         return ifEqual(arguments[0]) { state in
             if life > .zero { state.expire(after: life) }
             return .integer(1)
@@ -142,7 +142,7 @@ struct KnownScript: Sendable {
     }
 
     private static func addForSeconds(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let life = try life(arguments[1], .seconds)
+        let life = try ttl(arguments[1], .seconds)
         guard life > .zero else { throw CommandError("ERR invalid expire time in 'setex' command") }
         return .storeIfAbsent(arguments[0], ttl: life, isNew: .ok, else: .null)
     }
@@ -156,7 +156,7 @@ struct KnownScript: Sendable {
 
     /// Stores a .NET cache entry as a hash with three fields. The TTL is in seconds, and -1 keeps the current expiry.
     private static func setCacheEntry(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let seconds = try number(arguments[2]), life = try life(arguments[2], .seconds)
+        let seconds = try number(arguments[2]), life = try ttl(arguments[2], .seconds)
         let fields = zip(["absexp", "sldexp", "data"], [arguments[0], arguments[1], arguments[3]]).map { (ByteBuffer(string: $0), $1) }
         return .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)

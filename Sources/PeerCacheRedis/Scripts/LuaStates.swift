@@ -31,18 +31,18 @@ final class LuaStates: Sendable {
         init(_ body: @escaping (Arguments) -> Reply?) { self.body = body }
     }
 
-    enum End {
+    enum Outcome {
         case returned(Reply)
         /// The script failed to compile or raised an error.
         case failed(String)
         /// The command callback returned nil to stop the script.
         case stopped
-        case late
+        case timedOut
         case outOfMemory
     }
 
     /// Returns the script's compilation error. Returns nil if it compiles, or if compiling exceeds a limit, which `EVALSHA` reports later.
-    func problem(in script: Script) -> String? {
+    func compilationError(in script: Script) -> String? {
         let end = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
         if case .failed(let text) = end { return text }
         return nil
@@ -52,7 +52,7 @@ final class LuaStates: Sendable {
     func run(
         _ script: Script, keys: [[UInt8]], arguments: [ByteBuffer], within time: Duration, onlyCompiles: Bool = false,
         _ commands: (Arguments) -> Reply?
-    ) -> End {
+    ) -> Outcome {
         guard let state = idle.withLock({ $0.popLast() }) ?? State() else { return .failed("ERR not enough memory to run the script") }
         defer {
             if peercache_script_engine_bytes(state.engine) <= Self.bytesKept {
@@ -106,7 +106,7 @@ final class LuaStates: Sendable {
         case peercache_script_failed: return .failed(String(decoding: result, as: UTF8.self))
         case peercache_script_stopped: return .stopped
         case peercache_script_out_of_memory: return .outOfMemory
-        default: return .late
+        default: return .timedOut
         }
     }
 

@@ -48,7 +48,7 @@ extension Command {
         let script = server.scripts.load(text)
         return .task(.nothing) {
             await ScriptExecutor.run {
-                guard let problem = server.luaStates.problem(in: script) else { return .string(script.digest) }
+                guard let problem = server.luaStates.compilationError(in: script) else { return .string(script.digest) }
                 server.scripts.remove(script.digest)
                 return .error(problem)
             }

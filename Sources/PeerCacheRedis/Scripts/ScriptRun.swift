@@ -51,7 +51,7 @@ struct ScriptRun: Sendable {
             case .returned(let reply): (reply, true)
             case .failed(let text): (.error(text), true)
             case .outOfMemory: (Self.outOfMemory, false)
-            case .late, .stopped: (Self.timedOut, false)
+            case .timedOut, .stopped: (Self.timedOut, false)
             }
         space.endSavepoint(rollingBack: !keepsWrites)
         return reply
@@ -61,9 +61,11 @@ struct ScriptRun: Sendable {
     /// - Parameter frozenTime: The cached reply to `TIME`. As in Redis, time does not advance during a script.
     private func call(_ arguments: Arguments, _ frozenTime: inout Reply?) -> Work {
         do throws(CommandError) {
-            guard let index = arguments.withBytes(0, { CommandTable.all.index($0) }) else { throw Refusals.error(for: arguments) }
+            guard let index = arguments.withBytes(0, { CommandTable.all.index($0) }) else {
+                throw UnsupportedCommands.error(for: arguments)
+            }
             let command = CommandTable.all.commands[index]
-            guard command.takes(count: arguments.count) else {
+            guard command.acceptsArgumentCount(count: arguments.count) else {
                 throw CommandError("ERR Wrong number of args calling Redis command from script")
             }
             if isReadOnly, command.flags.contains(.write) {

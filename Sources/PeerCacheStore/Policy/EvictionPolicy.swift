@@ -109,7 +109,7 @@ package struct EvictionPolicy: ~Copyable {
     }
 
     /// Takes over an entry from list `queue` of another policy of the same kind. This does not count as a use, and bypasses admission.
-    package mutating func taken(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
+    package mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru: lru.pushFront(handle, entries)
         case .tinyLFU: tinyLFU.taken(handle, queue: queue, entries)
@@ -117,7 +117,7 @@ package struct EvictionPolicy: ~Copyable {
     }
 
     /// Discards the initial size estimate, so that the sketch can shrink to fit the current entries.
-    package mutating func expectNothing() { tinyLFU.expectNothing() }
+    package mutating func resetSizeEstimate() { tinyLFU.expectNothing() }
 
     /// Updates the list links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {

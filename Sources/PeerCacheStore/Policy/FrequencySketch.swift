@@ -30,7 +30,7 @@ struct FrequencySketch: ~Copyable {
         var lowest: UInt64 = 15
         for row in 0..<4 {
             let (word, shift) = Self.counter(remix, row)
-            lowest = min(lowest, Words.load(words + word &* 8) &>> shift & 15)
+            lowest = min(lowest, RelaxedAtomics.load(words + word &* 8) &>> shift & 15)
         }
         return Int(truncatingIfNeeded: lowest)
     }
@@ -44,9 +44,9 @@ struct FrequencySketch: ~Copyable {
         var added: UInt64 = 0
         for row in 0..<4 {
             let (word, shift) = Self.counter(remix, row)
-            let counters = Words.load(words + word &* 8)
+            let counters = RelaxedAtomics.load(words + word &* 8)
             let room = min(uses, 15 &- counters &>> shift & 15)
-            Words.store(words + word &* 8, counters &+ room &<< shift)
+            RelaxedAtomics.store(words + word &* 8, counters &+ room &<< shift)
             added = max(added, room)
         }
         increments &+= Int(truncatingIfNeeded: added)
@@ -101,7 +101,7 @@ struct FrequencySketch: ~Copyable {
         while halvingNext < end {
             let words = table.line(at: halvingNext)
             for word in 0..<Self.wordsPerLine {
-                Words.store(words + word &* 8, Words.load(words + word &* 8) &>> 1 & Self.resetMask)
+                RelaxedAtomics.store(words + word &* 8, RelaxedAtomics.load(words + word &* 8) &>> 1 & Self.resetMask)
             }
             halvingNext &+= 1
         }

@@ -86,7 +86,7 @@ struct LineTable: ~Copyable {
 
     private mutating func enlargePiece(lines wanted: Int, _ memory: some PolicyMemory) -> Bool {
         guard let directory, let piece = memory.allocateLines(bytes: wanted * Self.lineBytes) else { return false }
-        Words.copy(to: piece, from: directory[0], bytes: lines * Self.lineBytes)
+        RelaxedAtomics.copy(to: piece, from: directory[0], bytes: lines * Self.lineBytes)
         memory.deallocateLines(directory[0], bytes: lines * Self.lineBytes)
         directory[0] = piece
         bytes += (wanted - lines) * Self.lineBytes
@@ -99,10 +99,10 @@ struct LineTable: ~Copyable {
         setLines(lines + added)
         for index in first..<lines {
             if index == 0 {
-                for word in 0..<Self.lineBytes / 8 { Words.store(line(at: 0) + word * 8, 0) }
+                for word in 0..<Self.lineBytes / 8 { RelaxedAtomics.store(line(at: 0) + word * 8, 0) }
             } else {
                 let topBit = 1 << (Int.bitWidth - 1 - index.leadingZeroBitCount)
-                Words.copy(to: line(at: index), from: line(at: index - topBit), bytes: Self.lineBytes)
+                RelaxedAtomics.copy(to: line(at: index), from: line(at: index - topBit), bytes: Self.lineBytes)
             }
         }
     }

@@ -6,7 +6,7 @@
 /// without this comparison. There is no fixed capacity, so the policy assumes the total cost at which memory last ran out.
 struct TinyLFU: ~Copyable {
     /// The maximum number of entries examined to find a victim. After that, the candidates are compared even if they were used recently.
-    static let looksMax = 256
+    static let scanMax = 256
 
     private(set) var window = PolicyList(queue: 1)
     private(set) var main = PolicyList(queue: 2)
@@ -105,16 +105,16 @@ struct TinyLFU: ~Copyable {
         var scanned = 0
         while true {
             scanned &+= 1
-            let isLast = scanned >= Self.looksMax
+            let isLast = scanned >= Self.scanMax
             let (candidate, other) = (window.last(sparing: spared, entries), main.last(sparing: spared, entries))
             if candidate != 0, other == 0 || window.cost &+ incoming > windowMax {
-                if !isLast, turn(candidate, era: era, entries) { continue }
+                if !isLast, requeueIfUsed(candidate, era: era, entries) { continue }
                 if !isLast, hasRoom(for: candidate, entries) {
                     moveToMain(candidate, entries)
                     continue
                 }
                 if other == 0 { return candidate }
-                if !isLast, turn(other, era: era, entries) { continue }
+                if !isLast, requeueIfUsed(other, era: era, entries) { continue }
                 if shift.isDetected { return other }
                 guard isAdmitted(candidate, insteadOf: other, entries) else {
                     let hash = entries.hash(candidate)
@@ -125,7 +125,7 @@ struct TinyLFU: ~Copyable {
                 if isLast || sketch.isEmpty { return other }
                 continue
             }
-            if !isLast, other != 0, turn(other, era: era, entries) { continue }
+            if !isLast, other != 0, requeueIfUsed(other, era: era, entries) { continue }
             // An entry that lost to a candidate, or is displaced by a growing window, is compared again with the main queue's next entry.
             guard other != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(other) <= windowMax else {
                 return other
@@ -137,7 +137,7 @@ struct TinyLFU: ~Copyable {
 
     /// Gives an entry a second chance if it was used since it was last queued. Returns whether it was moved to the front.
     @inline(__always)
-    private mutating func turn(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) -> Bool {
+    private mutating func requeueIfUsed(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) -> Bool {
         let frequency = entries.frequency(handle)
         guard frequency > 0 else { return false }
         sketch.add(UInt64(frequency), to: entries.hash(handle))

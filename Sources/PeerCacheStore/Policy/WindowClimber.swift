@@ -6,7 +6,7 @@ struct WindowClimber {
     private static let stepMax = 0.0625
     private static let stepDecay = 0.98
     /// The additional decay when the direction reverses.
-    private static let turnDecay = 0.7
+    private static let reversalDecay = 0.7
     /// A change in the hit ratio of this size indicates a new workload.
     private static let jump = 0.05
     private static let requestsPerEntry = 10
@@ -41,7 +41,7 @@ struct WindowClimber {
     private mutating func climb() {
         let ratio = Double(hits) / Double(hits &+ misses)
         let change = ratio - (lastRatio ?? ratio)
-        if lastRatio != nil, change <= 0 { step *= -Self.turnDecay }
+        if lastRatio != nil, change <= 0 { step *= -Self.reversalDecay }
         share = min(Self.shareMax, max(Self.shareMin, share + step))
         step = abs(change) >= Self.jump ? (step < 0 ? -Self.stepMax : Self.stepMax) : step * Self.stepDecay
         (lastRatio, hits, misses) = (ratio, 0, 0)

@@ -16,7 +16,7 @@ package struct ChunkWindow: Sendable {
     /// The send times of the unacknowledged chunks, in nanoseconds. Only full-size chunks are timed.
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
     /// When the last acknowledgement arrived.
-    private var lastTaken = Int64.min
+    private var lastAcknowledgedAt = Int64.min
     /// The shortest round trip of a chunk over the current and previous periods, and in the current period alone.
     private var shortest = Int64.max, shortestNow = Int64.max
     /// The number of chunks acknowledged in the current period.
@@ -29,21 +29,21 @@ package struct ChunkWindow: Sendable {
     package var isOpen: Bool { sent.count < size }
 
     /// The time since which the full window has received no acknowledgement, or `nil` if another chunk may be sent.
-    package var waitingSince: Int64? { isOpen ? nil : sent.first.map { max($0.at, lastTaken) } }
+    package var waitingSince: Int64? { isOpen ? nil : sent.first.map { max($0.at, lastAcknowledgedAt) } }
 
     package mutating func sent(at nanoseconds: Int64, isWhole: Bool = true) { sent.append((nanoseconds, isWhole)) }
 
     /// Records that the peer acknowledged `count` chunks. The count is clamped to the number that are outstanding.
-    package mutating func taken(_ count: Int, at nanoseconds: Int64) {
+    package mutating func acknowledged(_ count: Int, at nanoseconds: Int64) {
         let isFull = !isOpen
         for _ in 0..<min(max(0, count), sent.count) {
             guard let chunk = sent.popFirst() else { return }
-            lastTaken = nanoseconds
-            if chunk.isWhole { took(max(1, nanoseconds &- chunk.at), isFull: isFull) }
+            lastAcknowledgedAt = nanoseconds
+            if chunk.isWhole { recordRoundTrip(max(1, nanoseconds &- chunk.at), isFull: isFull) }
         }
     }
 
-    private mutating func took(_ time: Int64, isFull: Bool) {
+    private mutating func recordRoundTrip(_ time: Int64, isFull: Bool) {
         count += 1
         (shortest, shortestNow) = (min(shortest, time), min(shortestNow, time))
         if count == Self.period {

@@ -6,7 +6,7 @@ extension EventLoop {
     /// loop drops submitted work, so waiting on a future would hang.
     package func perform(_ work: @escaping @Sendable () -> Void) async -> Bool {
         await withCheckedContinuation { continuation in
-            execute { [answer = Answer(continuation)] in
+            execute { [answer = CompletionGuard(continuation)] in
                 work()
                 answer.give(true)
             }
@@ -15,7 +15,7 @@ extension EventLoop {
 }
 
 /// Resumes the caller of `perform` when the submitted closure has run, or when it is released without running.
-private final class Answer: Sendable {
+private final class CompletionGuard: Sendable {
     private let continuation: Lock<CheckedContinuation<Bool, Never>?>
 
     init(_ continuation: CheckedContinuation<Bool, Never>) { self.continuation = Lock(continuation) }

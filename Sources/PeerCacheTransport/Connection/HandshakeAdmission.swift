@@ -68,7 +68,7 @@ final class HandshakeAdmission: Sendable {
     }
 
     /// Takes a token from the bucket that rate-limits key agreements. Returns `false` if none is available for this host.
-    func mayAgree(with host: String, nowNanoseconds: Int64) -> Bool {
+    func allowsKeyAgreement(with host: String, nowNanoseconds: Int64) -> Bool {
         state.withLock { state in
             let full = Double(Self.agreementsPerSecond)
             let elapsed = Double(nowNanoseconds - state.refilledNanoseconds) / 1e9

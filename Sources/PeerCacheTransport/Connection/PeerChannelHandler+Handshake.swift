@@ -5,7 +5,7 @@ internal import PeerCacheProtocol
 
 /// Takes a channel through the handshake and the hello frame to an established connection.
 extension PeerChannelHandler {
-    func shakeHands(_ bytes: inout ByteBuffer, _ context: ChannelHandlerContext) {
+    func processHandshake(_ bytes: inout ByteBuffer, _ context: ChannelHandlerContext) {
         handshakeBytes.writeBuffer(&bytes)
         while true {
             switch phase {
@@ -14,7 +14,7 @@ extension PeerChannelHandler {
                 guard let answer = handshakeBytes.readBytes(length: HandshakeSize.answer) else { return }
                 do throws(HandshakeError) {
                     let (finish, result) = try handshake.handle(answer: answer)
-                    if owner.hasMetItself(id, result.peer) { return fail(.foreign(.isSelf), context) }
+                    if owner.isSelfDial(id, result.peer) { return fail(.foreign(.isSelf), context) }
                     succeeded(result, sending: finish, context)
                 } catch {
                     return fail(.foreign(ForeignReason(error)), context)
@@ -87,10 +87,10 @@ extension PeerChannelHandler {
         guard case .hello(_, let sealer) = phase else { return context.close(promise: nil) }
         var frames = OutboundFrames()
         frames.append(goodbye)
-        context.channel.close(after: sealer.number(frames.take(hlc: owner.clock.reading())).sealed(), within: owner.limits.goodbyeMax)
+        context.channel.close(after: sealer.number(frames.take(hlc: owner.clock.reading())).sealed(), within: owner.limits.goodbyeTimeout)
     }
 
-    func welcome(_ hello: WireHello, as role: PeerRole, _ sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+    func handleHello(_ hello: WireHello, as role: PeerRole, _ sealer: FrameSealer?, _ context: ChannelHandlerContext) {
         guard hello.settings == owner.localHello.settings else { return fail(.foreign(.settings), context) }
         guard role == .observer || !owner.configuration.otherRegions.contains(hello.record.region) else {
             return fail(.foreign(.region), context)
@@ -98,8 +98,8 @@ extension PeerChannelHandler {
         let delay = max(0, ClusterClock.monotonicNanoseconds - activeNanoseconds) / 1_000_000
         switch owner.meet(hello, reading: helloReading, delay: UInt64(delay)) {
         case .accepted: break
-        case .startsOver: return fail(.timedOut, saying: .idle, context)
-        case .refused:
+        case .mustRestart: return fail(.timedOut, saying: .idle, context)
+        case .rejected:
             // For an outbound connection, the evidence below reports the skew.
             if GossipMachine.isInbound(id) { owner.clockSkewed(hello.record.address) }
             return fail(.foreign(.clock), saying: .clockSkew, context)
@@ -114,7 +114,7 @@ extension PeerChannelHandler {
         owner.requestHandler.opened(connection)
         owner.established(connection)
         owner.requestHandler.opened(connection)
-        connection.heard()
+        connection.readStarted()
     }
 
     /// Schedules the next sweep. All connections sweep on the same 100 ms boundaries, so that an idle peer wakes only once for them.

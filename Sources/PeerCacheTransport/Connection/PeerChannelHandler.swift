@@ -17,7 +17,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     /// Responses are flushed after this many requests, even within one read, so that the first callers do not wait for the last.
-    private static let answersAtOnce = 32
+    private static let responsesPerFlush = 32
     private var requestsRead = 0
 
     static let handshakeTimeout = TimeAmount.seconds(5)
@@ -71,13 +71,13 @@ final class PeerChannelHandler: ChannelInboundHandler {
         if isClosing { return }
         var bytes = unwrapInboundIn(data)
         switch phase {
-        case .dialing, .listening: shakeHands(&bytes, context)
+        case .dialing, .listening: processHandshake(&bytes, context)
         case .hello, .open: break
         case .ended: return
         }
         switch phase {
         case .open(let connection):
-            connection.heard()
+            connection.readStarted()
             connection.traffic.add(received: bytes.readableBytes)
             readFrames(bytes, context)
         case .hello: readFrames(bytes, context)
@@ -169,7 +169,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             helloReading = reading
             return true
         }
-        return owner.clock.hear(reading)
+        return owner.clock.merge(reading)
     }
 
     var connection: PeerConnection? {
@@ -179,7 +179,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private func handle(_ message: WireMessage, _ context: ChannelHandlerContext) throws(WireError) {
         if case .hello(let result, let sealer) = phase {
             guard case .hello(let hello) = message, hello.record.id == result.peer else { throw .misplacedHello }
-            return welcome(hello, as: result.role, sealer, context)
+            return handleHello(hello, as: result.role, sealer, context)
         }
         guard let connection, !isClosing else { return }
         if connection.role == .observer { try checkObserver(message) }
@@ -189,7 +189,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .unknownRequest(let id): reject(id, .unsupported, connection)
         case .response(let response): receive(response, connection)
         case .chunk(let id, let isResponse, let bytes): try receiveChunk(id, isResponse: isResponse, bytes, connection)
-        case .taken(let chunks): connection.chunksTaken(chunks)
+        case .chunksAcknowledged(let chunks): connection.chunksAcknowledged(chunks)
         case .cancel(let id):
             assembly.cancel(id: id)
             connection.drop(answer: id)
@@ -202,7 +202,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 isDuplicate = true
                 owner.ending(connection)
             }
-            connection.heardGoodbye(goodbye)
+            connection.receivedGoodbye(goodbye)
         }
     }
 
@@ -219,9 +219,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
             case .lock, .unlock, .validate: break
             case .apply, .claim, .pull, .compare, .seal, .owe, .renewLease, .noteReads: throw .forbidden
             }
-        case .gossip(let gossip): if !GossipMachine.isObserversQuestion(gossip) { throw .forbidden }
+        case .gossip(let gossip): if !GossipMachine.isAllowedFromObserver(gossip) { throw .forbidden }
         case .invalidation: throw .forbidden
-        case .hello, .unknownRequest, .response, .chunk, .taken, .cancel, .goodbye: break
+        case .hello, .unknownRequest, .response, .chunk, .chunksAcknowledged, .cancel, .goodbye: break
         }
     }
 
@@ -229,12 +229,12 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     private func receive(_ request: WireRequest, _ connection: PeerConnection) {
         guard request.chunkedBytes > 0 else {
-            guard request.value.count <= owner.limits.valueBytesMax || !request.kind.bringsValue else {
+            guard request.value.count <= owner.limits.valueBytesMax || !request.kind.carriesValue else {
                 return reject(request.id, .valueTooLarge, connection)
             }
             owner.requestHandler.handle(request, on: connection)
             requestsRead += 1
-            if requestsRead.isMultiple(of: Self.answersAtOnce) { connection.flush() }
+            if requestsRead.isMultiple(of: Self.responsesPerFlush) { connection.flush() }
             return
         }
         guard request.chunkedBytes <= UInt64(owner.limits.valueBytesMax) else { return reject(request.id, .valueTooLarge, connection) }
@@ -259,7 +259,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private func receiveChunk(
         _ id: UInt64, isResponse: Bool, _ bytes: UnsafeRawBufferPointer, _ connection: PeerConnection
     ) throws(WireError) {
-        connection.tookChunk()
+        connection.acknowledgeChunk()
         guard let complete = try assembly.add(bytes, id: id, isResponse: isResponse) else { return }
         switch complete.header {
         case .request(let stored): stored.withRequest(value: complete.value) { owner.requestHandler.handle($0, on: connection) }

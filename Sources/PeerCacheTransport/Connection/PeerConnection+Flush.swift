@@ -6,12 +6,12 @@ package import PeerCacheMembership
 /// Writes queued items to the socket in priority order, and closes the connection gracefully.
 extension PeerConnection {
     /// Whether the connection was closed as a duplicate after both sides had sent everything, so that no message was lost.
-    package var hasEndedInOrder: Bool {
-        state.withLock { $0.ending.hasSaidGoodbye && $0.ending.hasHeardGoodbye && !$0.ending.isFinal }
+    package var closedGracefully: Bool {
+        state.withLock { $0.ending.hasSentGoodbye && $0.ending.hasReceivedGoodbye && !$0.ending.isFinal }
     }
 
     /// Whether the connection accepts new requests, which it does until it starts closing.
-    package var takesCalls: Bool { state.withLock { !$0.isClosed && $0.ending.deadline == nil } }
+    package var acceptsRequests: Bool { state.withLock { !$0.isClosed && $0.ending.deadline == nil } }
 
     /// The number of requests in flight, for tests and the snapshot.
     package var requestsInFlight: Int { state.withLock { $0.table.count } }
@@ -46,7 +46,7 @@ extension PeerConnection {
             state.frames.reuse(bytes)
             return true
         }
-        state.cutOff = bytes
+        state.partialWrite = bytes
         return false
     }
 
@@ -97,13 +97,13 @@ extension PeerConnection {
 
     /// Removes and returns the data that must be sent first: the rest of a partial direct write, chunk acknowledgements and gossip.
     private func takeUrgent(_ state: inout State) -> OutgoingFrames? {
-        if state.gossip.isEmpty, state.chunksTaken == 0 { return state.cutOff.take().map { OutgoingFrames(ready: $0) } }
+        if state.gossip.isEmpty, state.chunksAcknowledged == 0 { return state.partialWrite.take().map { OutgoingFrames(ready: $0) } }
         var frames = OutboundFrames()
-        if state.chunksTaken > 0 { frames.append(takenChunks: state.chunksTaken) }
-        state.chunksTaken = 0
+        if state.chunksAcknowledged > 0 { frames.append(takenChunks: state.chunksAcknowledged) }
+        state.chunksAcknowledged = 0
         state.gossip.move(to: &frames)
         var urgent = sealer.number(frames.take(hlc: clock.reading()))
-        urgent.ahead = state.cutOff.take()
+        urgent.ahead = state.partialWrite.take()
         return urgent
     }
 
@@ -113,41 +113,41 @@ extension PeerConnection {
     }
 
     /// Closes the connection with a goodbye and rejects new requests. With `.duplicate`, both sides first wait up to ten seconds for their
-    /// responses. Otherwise, requests fail immediately and the connection closes within ``ConnectionLimits/goodbyeMax``.
+    /// responses. Otherwise, requests fail immediately and the connection closes within ``ConnectionLimits/goodbyeTimeout``.
     package func close(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else {
-            let ended: ([PendingCall], Deque<WaitingForRoom>)? = state.withLock { state in
+            let ended: ([PendingCall], Deque<PendingReservation>)? = state.withLock { state in
                 if state.ending.isFinal { return nil }
                 state.ending.isFinal = true
-                state.ending.deadline = ClusterClock.monotonicNanoseconds &+ limits.goodbyeMax.nanosecondsSaturating
-                state.ending.hasSaidGoodbye = true
+                state.ending.deadline = ClusterClock.monotonicNanoseconds &+ limits.goodbyeTimeout.nanosecondsSaturating
+                state.ending.hasSentGoodbye = true
                 return takeAllWaiting(&state)
             }
             guard let ended else { return }
             end(ended)
-            return channel.eventLoop.execute { self.channel.close(after: self.lastFrame(goodbye), within: self.limits.goodbyeMax) }
+            return channel.eventLoop.execute { self.channel.close(after: self.lastFrame(goodbye), within: self.limits.goodbyeTimeout) }
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ 10_000_000_000
         state.withLock { $0.ending.deadline = $0.ending.deadline ?? deadline }
-        channel.eventLoop.execute { self.advanceEnding() }
+        channel.eventLoop.execute { self.advanceClose() }
     }
 
     /// Handles the peer's goodbye. Must be called on the event loop.
-    func heardGoodbye(_ goodbye: Goodbye) {
+    func receivedGoodbye(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else { return }  // For other reasons, the channel handler closes the channel.
-        state.withLock { $0.ending.hasHeardGoodbye = true }
+        state.withLock { $0.ending.hasReceivedGoodbye = true }
         close(.duplicate)
     }
 
     /// Sends the goodbye once drained, and closes after both goodbyes or at the deadline. Must be called on the event loop.
-    func advanceEnding() {
+    func advanceClose() {
         let now = ClusterClock.monotonicNanoseconds
         let (sendsGoodbye, shouldClose): (Bool, Bool) = state.withLock { state in
             guard let deadline = state.ending.deadline, !state.isClosed else { return (false, false) }
             let isIdle = state.table.count == 0 && state.frames.isEmpty && state.gossip.isEmpty && state.room.isEmpty
-            let sendsGoodbye = isIdle && !state.ending.hasSaidGoodbye
-            if sendsGoodbye { state.ending.hasSaidGoodbye = true }
-            return (sendsGoodbye, now >= deadline || (state.ending.hasSaidGoodbye && state.ending.hasHeardGoodbye))
+            let sendsGoodbye = isIdle && !state.ending.hasSentGoodbye
+            if sendsGoodbye { state.ending.hasSentGoodbye = true }
+            return (sendsGoodbye, now >= deadline || (state.ending.hasSentGoodbye && state.ending.hasReceivedGoodbye))
         }
         if sendsGoodbye, let last = lastFrame(.duplicate) { channel.writeAndFlush(last, promise: nil) }
         if shouldClose { channel.close(promise: nil) }

@@ -13,16 +13,16 @@ package final class PeerConnection: Sendable {
     package typealias Answer = Result<PeerResponse, PeerCallError>
 
     struct State {
-        var gossip = GossipLane()
+        var gossip = GossipQueue()
         var frames: OutboundFrames
         var table: RequestTable<PendingCall>
         var large = Deque<LargeValue>()
         /// Whether the last chunk sent belonged to a response.
-        var hasSentAnswer = false
-        var room = LargeRoom()
+        var lastChunkWasResponse = false
+        var room = LargeValueBudget()
         var window = ChunkWindow()
         /// The number of received chunks that have not been acknowledged yet.
-        var chunksTaken = 0
+        var chunksAcknowledged = 0
         var isFlushScheduled = false
         /// The socket for direct writes while few requests are in flight. `nil` after closing, and when file descriptors are scarce.
         var direct: DirectSocket?
@@ -31,18 +31,18 @@ package final class PeerConnection: Sendable {
         /// Whether the channel may have buffered bytes that the socket has not accepted yet.
         var mayHoldBytes = true
         /// The remainder of a partial direct write, which must be sent before anything else.
-        var cutOff: ByteBuffer?
-        /// `true` between ``PeerConnection/heard()`` and ``PeerConnection/readEnded()``.
+        var partialWrite: ByteBuffer?
+        /// `true` between ``PeerConnection/readStarted()`` and ``PeerConnection/readEnded()``.
         var isReading = false
         var isClosed = false
         var stalledSince: Int64?
         var hasGivenUp = false
-        var heardNanoseconds: Int64
+        var lastReceivedNanoseconds: Int64
         /// When the last liveness probe was sent.
-        var askedNanoseconds: Int64 = .min
+        var lastProbeNanoseconds: Int64 = .min
         /// Whether the peer has sent nothing for `silentMax`. This is decided on the event loop, after reading, so that a pause of this
         /// process is not mistaken for an unresponsive peer.
-        var isSilent = false
+        var isUnresponsive = false
         /// How long the probe had been unanswered at the last sweep. A request with a shorter ``SilenceLimit`` is not sent.
         var unansweredNanoseconds: Int64 = 0
         /// The number of received gossip messages that have not been handled yet, and its high-water mark.
@@ -50,19 +50,20 @@ package final class PeerConnection: Sendable {
         var gossipQueuedMost = 0
         /// A counter for the IDs of transfers, reservations and probes that are not in the request table.
         var transfers: UInt64 = 0
-        var ending = Ending()
+        var ending = CloseState()
 
         /// The probe that the peer has not answered yet, if there is one.
         var silence: SilenceLimit.Silence? {
-            askedNanoseconds > heardNanoseconds ? SilenceLimit.Silence(heard: heardNanoseconds, probed: askedNanoseconds) : nil
+            lastProbeNanoseconds > lastReceivedNanoseconds
+                ? SilenceLimit.Silence(heard: lastReceivedNanoseconds, probed: lastProbeNanoseconds) : nil
         }
     }
 
     /// The progress of a graceful close. The connection first rejects new requests, then exchanges goodbyes, and then closes.
-    struct Ending {
+    struct CloseState {
         var deadline: Int64?
-        var hasSaidGoodbye = false
-        var hasHeardGoodbye = false
+        var hasSentGoodbye = false
+        var hasReceivedGoodbye = false
         /// Whether the connection closes without waiting for responses, as it does for every reason except `duplicate`.
         var isFinal = false
     }
@@ -99,7 +100,7 @@ package final class PeerConnection: Sendable {
             State(
                 frames: OutboundFrames(hasLegacyTags: record.hasLegacyTags), table: RequestTable(countMax: limits.requestsMax),
                 direct: direct,
-                heardNanoseconds: ClusterClock.monotonicNanoseconds))
+                lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds))
     }
 
     /// Whether the traffic is unencrypted, so that it can be read on the network.
@@ -116,21 +117,22 @@ package final class PeerConnection: Sendable {
     ///     memory to send it, at most until the deadline.
     ///   - mustSend: Whether to send the request even if the task is cancelled, as replication requires. Cancellation then only ends the
     ///     wait, except that a large value that is still waiting for memory is not sent.
-    ///   - isLeft: Returns whether the caller has stopped waiting. The newest ``ConnectionLimits/largeBytesMax`` of such abandoned large
+    ///   - isAbandoned: Returns whether the caller has stopped waiting. The newest ``ConnectionLimits/largeBytesMax`` of such abandoned large
     ///     values stay queued, and older ones fail with `overloaded`.
-    ///   - leavesSilent: Whether to fail with `timedOut` as soon as the peer is unresponsive, for requests that another peer can serve.
-    ///     Other requests wait ``ConnectionLimits/silentMax`` for an unresponsive peer.
+    ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive, for requests that another peer can serve.
+    ///     Other requests wait ``ConnectionLimits/unresponsiveTimeout`` for an unresponsive peer.
     ///   - silenceLimit: Fails the call with `timedOut` sooner than that, if the peer sends nothing for this many nanoseconds.
     ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
         nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds, deadlineNanoseconds: Int64, large: ByteBuffer? = nil,
-        mustSend: Bool = false, isLeft: (@Sendable () -> Bool)? = nil, leavesSilent: Bool = false, silenceLimit: Int64? = nil,
+        mustSend: Bool = false, isAbandoned: (@Sendable () -> Bool)? = nil, failsFastIfUnresponsive: Bool = false,
+        silenceLimit: Int64? = nil,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) async -> Result<PeerResponse, PeerCallError> {
         if Task.isCancelled, !mustSend { return .failure(.cancelled) }
         if let large {
             let refusal = await room(
-                for: large.readableBytes, isKept: mustSend, isLeft: isLeft, deadlineNanoseconds: deadlineNanoseconds)
+                for: large.readableBytes, isRetainedByQueue: mustSend, isAbandoned: isAbandoned, deadlineNanoseconds: deadlineNanoseconds)
             if let refusal { return .failure(refusal) }
         }
         // The request ID, or 0 until the request is registered. It is written and read under the lock.
@@ -139,13 +141,14 @@ package final class PeerConnection: Sendable {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<Answer, Never>) in
                 let sent = large == nil ? nowNanoseconds : ClusterClock.monotonicNanoseconds
                 let (refusal, schedules) = register(
-                    .task(continuation), sent, deadlineNanoseconds, large, mustSend: mustSend, leavesSilent: leavesSilent,
+                    .task(continuation), sent, deadlineNanoseconds, large, mustSend: mustSend,
+                    failsFastIfUnresponsive: failsFastIfUnresponsive,
                     silenceLimit: silenceLimit.map { SilenceLimit($0, from: sent) }
                 ) { id, frames in
                     registered.store(id, ordering: .relaxed)
                     encode(id, &frames)
                 }
-                if let large { giveBack(room: large.readableBytes) }
+                if let large { releaseReservation(room: large.readableBytes) }
                 if schedules { scheduleFlush() }
                 if let refusal { continuation.resume(returning: .failure(refusal)) } else if Task.isCancelled { giveUp(registered) }
             }
@@ -160,11 +163,11 @@ package final class PeerConnection: Sendable {
     /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
     ///   bound the number of such requests.
     package func call(
-        nowNanoseconds: Int64, deadlineNanoseconds: Int64, leavesSilent: Bool = false, ignoresRequestLimit: Bool = false,
+        nowNanoseconds: Int64, deadlineNanoseconds: Int64, failsFastIfUnresponsive: Bool = false, ignoresRequestLimit: Bool = false,
         completion: @escaping @Sendable (Answer) -> Void, _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
         let (refusal, schedules) = register(
-            .callback(completion), nowNanoseconds, deadlineNanoseconds, nil, leavesSilent: leavesSilent,
+            .callback(completion), nowNanoseconds, deadlineNanoseconds, nil, failsFastIfUnresponsive: failsFastIfUnresponsive,
             ignoresRequestLimit: ignoresRequestLimit, encode)
         if schedules { scheduleFlush() }
         if let refusal { completion(.failure(refusal)) }
@@ -173,15 +176,15 @@ package final class PeerConnection: Sendable {
     /// Adds a request to the table and encodes it.
     private func register(
         _ call: PendingCall, _ nowNanoseconds: Int64, _ deadlineNanoseconds: Int64, _ large: ByteBuffer?, mustSend: Bool = false,
-        leavesSilent: Bool = false, silenceLimit: SilenceLimit? = nil, ignoresRequestLimit: Bool = false,
+        failsFastIfUnresponsive: Bool = false, silenceLimit: SilenceLimit? = nil, ignoresRequestLimit: Bool = false,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) -> (refusal: PeerCallError?, schedulesFlush: Bool) {
         state.withLock { state in
             guard !state.isClosed, state.ending.deadline == nil else { return (.unreachable, false) }
-            if leavesSilent, state.isSilent { return (.timedOut, false) }
+            if failsFastIfUnresponsive, state.isUnresponsive { return (.timedOut, false) }
             if let silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds { return (.timedOut, false) }
             // Backdate the request, so that it fails as soon as the peer becomes unresponsive.
-            let sent = leavesSilent ? .min : nowNanoseconds
+            let sent = failsFastIfUnresponsive ? .min : nowNanoseconds
             guard hasRoom(state),
                 let id = state.table.insert(
                     call, sentNanoseconds: sent, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit,
@@ -199,7 +202,7 @@ package final class PeerConnection: Sendable {
     package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
         let (sent, schedules): (Bool, Bool) = state.withLock { state in
             // The peer reads nothing after a goodbye.
-            guard !state.isClosed, !state.ending.hasSaidGoodbye, hasRoom(state) else { return (false, false) }
+            guard !state.isClosed, !state.ending.hasSentGoodbye, hasRoom(state) else { return (false, false) }
             // Chunks need their own ID, even though no response is expected.
             var id: UInt64 = 0
             if let large {
@@ -230,7 +233,7 @@ package final class PeerConnection: Sendable {
 
     /// Sends a response. If the queue is full, a response with a value is replaced by `overloaded`. Others are still queued, because they
     /// report what was done. At twice the limit, the peer is evidently not reading, and the connection is closed.
-    /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``whenRoom(for:answering:isKept:_:)``.
+    /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``reserve(for:answering:isRetainedByQueue:_:)``.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
         let (overflows, schedules): (Bool, Bool) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
@@ -263,11 +266,11 @@ package final class PeerConnection: Sendable {
     // MARK: Called by the channel handler
 
     /// Records that bytes arrived. Output is batched from now until ``readEnded()``, which flushes it. Must be called on the event loop.
-    func heard() {
+    func readStarted() {
         let now = ClusterClock.monotonicNanoseconds
         state.withLock { state in
-            state.heardNanoseconds = now
-            state.isSilent = false
+            state.lastReceivedNanoseconds = now
+            state.isUnresponsive = false
             state.unansweredNanoseconds = 0
             state.isReading = true
             state.answersRead = 0
@@ -276,7 +279,7 @@ package final class PeerConnection: Sendable {
     }
 
     /// When bytes last arrived from the peer.
-    package var heardNanoseconds: Int64 { state.withLock { $0.heardNanoseconds } }
+    package var lastReceivedNanoseconds: Int64 { state.withLock { $0.lastReceivedNanoseconds } }
 
     /// Must be called on the event loop.
     func readEnded() {
@@ -285,12 +288,12 @@ package final class PeerConnection: Sendable {
     }
 
     /// Acknowledges a received chunk with the next write. Must be called on the event loop.
-    func tookChunk() { state.withLock { $0.chunksTaken &+= 1 } }
+    func acknowledgeChunk() { state.withLock { $0.chunksAcknowledged &+= 1 } }
 
     /// Records that the peer has acknowledged chunks. Must be called on the event loop.
-    func chunksTaken(_ count: Int) {
+    func chunksAcknowledged(_ count: Int) {
         let now = ClusterClock.monotonicNanoseconds
-        state.withLock { $0.window.taken(count, at: now) }
+        state.withLock { $0.window.acknowledged(count, at: now) }
     }
 
     /// Whether a caller is still waiting for the response to this request.

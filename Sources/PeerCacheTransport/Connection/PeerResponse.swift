@@ -35,14 +35,14 @@ package struct PeerResponse: Sendable {
     /// For the status `load`, the lease to load the key.
     package var lease: UInt64 { rare?.lease ?? 0 }
     /// Rarely used fields, which are boxed so that common responses stay cheap to copy.
-    private var rare: Rare?
+    private var rare: RareFields?
 
     /// A human-readable message, which is usually empty.
     package var message: String { rare?.message ?? "" }
     /// The value's tags, if they were requested.
     package var tags: ValueTags { rare?.tags ?? .empty }
 
-    private final class Rare: Sendable {
+    private final class RareFields: Sendable {
         let message: String
         let tags: ValueTags
         let lease: UInt64
@@ -60,17 +60,17 @@ package struct PeerResponse: Sendable {
         stamp = wire.stamp
         placement = wire.placement
         near = wire.near
-        copiedThrough = wire.copiedThrough
+        copiedThrough = wire.replicatedThrough
         miss = wire.miss
         sourceVersion = wire.sourceVersion
         guard wire.message.count > 0 || wire.tags.count > 0 || wire.lease != 0 else { return }
-        rare = Rare(message: String(decoding: wire.message, as: UTF8.self), tags: ValueTags(wire.tags) ?? .empty, lease: wire.lease)
+        rare = RareFields(message: String(decoding: wire.message, as: UTF8.self), tags: ValueTags(wire.tags) ?? .empty, lease: wire.lease)
     }
 
     /// Returns the header to keep while the response's value arrives in chunks.
     func withoutContent() -> PeerResponse {
         var head = self
-        (head.value, head.rare) = (ByteBuffer(), tags.isEmpty && lease == 0 ? nil : Rare(message: "", tags: tags, lease: lease))
+        (head.value, head.rare) = (ByteBuffer(), tags.isEmpty && lease == 0 ? nil : RareFields(message: "", tags: tags, lease: lease))
         return head
     }
 }

@@ -77,8 +77,8 @@ package struct RequestTable<Waiter> {
     }
 
     /// Whether a request will soon exceed its ``SilenceLimit`` unless the peer sends something. O(table).
-    package func needsProbe(heard: Int64, now: Int64) -> Bool {
-        count > 0 && entries.contains { $0.silenceLimit?.needsProbe(heard: heard, now: now) == true }
+    package func needsProbe(lastReceived: Int64, now: Int64) -> Bool {
+        count > 0 && entries.contains { $0.silenceLimit?.needsProbe(lastReceived: lastReceived, now: now) == true }
     }
 
     /// Removes and returns all waiters when the connection closes.

@@ -37,7 +37,7 @@ package enum AddressResolver {
     package typealias LookUp = @Sendable (_ host: String, _ port: UInt16) throws -> [PeerAddress]
 
     /// The timeout for one resolution, including a service's SRV records and all their targets.
-    package static let answerMax = Duration.seconds(5)
+    package static let lookupTimeout = Duration.seconds(5)
     private static let servicesMax = 1024
     /// The pool size limits the number of concurrent lookups. Further lookups are queued.
     private static let threads = {
@@ -54,9 +54,9 @@ package enum AddressResolver {
     /// Returns the distinct addresses of all hosts, in order. Hosts that do not exist are skipped, because pods are often replaced. Throws
     /// if none of the hosts exist or if a lookup fails for another reason. The error contains the addresses that were found.
     package static func addresses(
-        of hosts: [PeerAddress], until deadline: ContinuousClock.Instant = .now + answerMax, lookUp: @escaping LookUp = systemLookUp
+        of hosts: [PeerAddress], until deadline: ContinuousClock.Instant = .now + lookupTimeout, lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
-        let answers = await sideBySide(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { try lookUp($0.host, $0.port) }
+        let answers = await runConcurrently(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { try lookUp($0.host, $0.port) }
         var addresses: [PeerAddress] = [], known: Set<PeerAddress> = []
         for case .success(let found)? in answers { addresses += found.filter { known.insert($0).inserted } }
         let errors = zip(hosts, answers).compactMap { host, answer -> AddressResolutionError? in
@@ -76,16 +76,16 @@ package enum AddressResolver {
     /// members are equal.
     /// - Parameter serverPort: The port of a name server on 127.0.0.1 to query, or 0 to use the system's name servers.
     package static func services(
-        of name: String, serverPort: UInt16 = 0, within limit: Duration = answerMax, lookUp: @escaping LookUp = systemLookUp
+        of name: String, serverPort: UInt16 = 0, within limit: Duration = lookupTimeout, lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
         let deadline = ContinuousClock.now + limit
-        let answers = await sideBySide([name], until: deadline) { try records(of: $0, serverPort) }
+        let answers = await runConcurrently([name], until: deadline) { try records(of: $0, serverPort) }
         guard let targets = try answers.first??.get() else { throw AddressResolutionError.noAnswer(name) }
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
     /// Runs blocking work for each input whose result is not `known`. Returns the results in order, with `nil` for any that timed out.
-    private static func sideBySide<Input: Sendable, Output: Sendable>(
+    private static func runConcurrently<Input: Sendable, Output: Sendable>(
         _ inputs: [Input], until deadline: ContinuousClock.Instant, known: (Input) -> Output? = { _ in nil },
         _ work: @escaping @Sendable (Input) throws -> Output
     ) async -> [Result<Output, any Error>?] {

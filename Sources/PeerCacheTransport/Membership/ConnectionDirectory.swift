@@ -33,7 +33,7 @@ package final class ConnectionDirectory: Sendable {
     package func lostSince(_ peer: PeerID) -> Int64? { state.withLock { $0.byPeer[peer] == nil ? $0.lost[peer] : nil } }
 
     /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
-    package func follow(_ members: [PeerID], nowNanoseconds: Int64) {
+    package func updateMembers(_ members: [PeerID], nowNanoseconds: Int64) {
         state.withLock { state in
             let before = state.lost
             state.lost = [:]

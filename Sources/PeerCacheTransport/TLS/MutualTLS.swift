@@ -56,7 +56,7 @@ package final class MutualTLS: Sendable {
     }
 
     /// Reloads the files periodically until cancelled. Reading them for each new connection could block an event loop.
-    package func follow() async {
+    package func reloadPeriodically() async {
         while (try? await ClusterClock.sleep(for: period)) != nil { refresh() }
     }
 

@@ -21,7 +21,8 @@ import PeerCacheTestTraits
             (
                 "-key",
                 page.key(
-                    TypedKey(cache: "users", form: .integer, key: "4711"), caches: ["products", "users"], .success(Self.found(fixture)))
+                    KeyLookupForm(cache: "users", form: .integer, key: "4711"), caches: ["products", "users"],
+                    .success(Self.keyReport(fixture)))
             ),
         ]
         for (name, main) in documents {
@@ -35,10 +36,10 @@ import PeerCacheTestTraits
         return text
     }
 
-    private static func found(_ fixture: ClusterFixture) -> KeyReport {
+    private static func keyReport(_ fixture: ClusterFixture) -> KeyReport {
         let ids = fixture.status.members.map(\.id)
         return KeyReport(
-            slot: 12_021, owner: ids.last, replicas: Array(ids.suffix(2).reversed()), answeredBy: ids.last, isHeld: true,
+            slot: 12_021, owner: ids.last, replicas: Array(ids.suffix(2).reversed()), answeredBy: ids.last, isStored: true,
             stamp: "1798000000000.2@ab12cd34", ttlLeftMilliseconds: 251_789, hasNearCopy: true, lastRead: .peer,
             lastEvent: KeyReport.Event(loss: nil, millisecondsAgo: 48_211, peer: ids.last))
     }
@@ -58,8 +59,8 @@ import PeerCacheTestTraits
         let findings = fixture.status.findings, levels = findings.map(\.level)
         #expect(levels == levels.sorted(by: >), "findings that need action come first")
         for finding in findings {
-            #expect(finding.toDo.hasPrefix("Nothing to do") == (finding.level == .moving), "\(finding)")
-            #expect(finding.toDo.isEmpty == (finding.level == .good), "\(finding)")
+            #expect(finding.remedy.hasPrefix("Nothing to do") == (finding.level == .moving), "\(finding)")
+            #expect(finding.remedy.isEmpty == (finding.level == .good), "\(finding)")
         }
     }
 
@@ -72,7 +73,7 @@ import PeerCacheTestTraits
         #expect(detail.hasSuffix("Stale values can be served for another 58 min."), "\(detail)")
         var status = ClusterFixture.failing.status
         for index in status.members.indices {
-            status.members[index].told { $0.caches[0].failure = .init(text: "disk full", seconds: 9, staleSeconds: 0) }
+            status.members[index].updateStatus { $0.caches[0].failure = .init(text: "disk full", seconds: 9, staleSeconds: 0) }
         }
         #expect(status.findings.prefix(2).map(\.title).sorted() == ["Loads are failing in products", "Loads are failing in users"])
         #expect(status.findings.contains { $0.detail.hasSuffix("Reads fail on a cache miss.") })
@@ -81,15 +82,15 @@ import PeerCacheTestTraits
     @Test func deadPeerThatDoesNotRestartNeedsAction() {
         var status = ClusterFixture.dead.status
         #expect(status.findings.first?.level == .moving)
-        status.members[2].lose(cause: .crashed, seconds: 200)
+        status.members[2].markDead(cause: .crashed, seconds: 200)
         #expect(status.findings.first?.level == .wrong && status.findings.first?.title == "web-3 died")
     }
 
     @Test func unacknowledgedRemovalsAreAFinding() {
         var status = ClusterFixture.three.status
-        status.members[0].told { $0.unconfirmedRemovals = 0 }
+        status.members[0].updateStatus { $0.unconfirmedRemovals = 0 }
         #expect(status.findings.allSatisfy { $0.level == .good })
-        for index in 0..<2 { status.members[index].told { $0.unconfirmedRemovals = 6 } }
+        for index in 0..<2 { status.members[index].updateStatus { $0.unconfirmedRemovals = 6 } }
         #expect(status.findings.map(\.title) == ["12 invalidations are unacknowledged"])
     }
 
@@ -101,7 +102,7 @@ import PeerCacheTestTraits
         // A full store is normal if its entries are read, and so is evicting values that can be reloaded.
         var status = ClusterFixture.three.status
         for index in status.members.indices {
-            status.members[index].told { status in
+            status.members[index].updateStatus { status in
                 status.storeBytes = status.storeLimit
                 for cache in status.caches.indices { status.caches[cache].evictions = 5_000 }
             }
@@ -112,12 +113,12 @@ import PeerCacheTestTraits
     @Test func evictionsWithoutALoaderNameThePeerAndTheRate() throws {
         var status = ClusterFixture.nodes.status
         let finding = try #require(status.findings.first), page = AdminPage(status, now: "")
-        #expect(status.findings.count == 1 && finding.toDo.hasSuffix("increase --memory."))
+        #expect(status.findings.count == 1 && finding.remedy.hasSuffix("increase --memory."))
         #expect(finding.detail.hasPrefix("The memory of web-2 is full. 7 entries per second"), "\(finding.detail)")
         #expect(page.overview.text.contains("7 evictions/s") && page.overview.text.contains("<td>7/s</td>"))
         #expect(page.cache(name: "redis-5")?.1.text.contains("<dt>Evictions</dt><dd>7/s</dd>") == true)
         // A loader on any peer restores evicted values.
-        status.members[0].told { $0.caches[5].hasLoader = true }
+        status.members[0].updateStatus { $0.caches[5].hasLoader = true }
         #expect(status.findings.allSatisfy { $0.level == .good })
     }
 
@@ -149,7 +150,7 @@ import PeerCacheTestTraits
         let fixture = ClusterFixture.three, key = "c81e728d"
         #expect(AdminPage(fixture.status, now: "").overview.text.contains(key))
         var status = fixture.status
-        status.members[0].told { $0.caches[2].keysAreSecret = true }
+        status.members[0].updateStatus { $0.caches[2].keysAreSecret = true }
         let page = AdminPage(status, now: "")
         for text in [page.overview.text, page.peer(id: status.members[1].id)?.1.text, page.cache(name: "sessions")?.1.text] {
             #expect(try !#require(text).contains(key))
@@ -158,16 +159,16 @@ import PeerCacheTestTraits
 
     @Test func keysWithLineBreaksAreEscaped() throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let cache = peer.cache("c", key: String.self, value: String.self).core
-        #expect(RecentFigures.describe(key: Array("/page\n1ab2\t=é".utf8), of: cache.types) == "/page\\n1ab2\\t=é")
-        #expect(RecentFigures.describe(key: [1, 2], of: cache.types) == "0x0102")
+        let cache = peer.cache("c", key: String.self, value: String.self).untyped
+        #expect(RecentStatistics.describe(key: Array("/page\n1ab2\t=é".utf8), of: cache.types) == "/page\\n1ab2\\t=é")
+        #expect(RecentStatistics.describe(key: [1, 2], of: cache.types) == "0x0102")
         #expect(KeyText(Array("a\nb".utf8), isSecret: false).description == #""a\nb""#)
     }
 
     @Test func peerPageShowsUnencryptedConnections() throws {
         var status = ClusterFixture.three.status
         func connections(_ plain: Int?) throws -> Bool {
-            status.members[0].told { $0.plainConnections = plain }
+            status.members[0].updateStatus { $0.plainConnections = plain }
             let text = try #require(AdminPage(status, now: "").peer(id: status.members[0].id)).1.text
             return text.contains("<dd>2\(plain.map { $0 == 0 ? ", encrypted" : ", \($0) not encrypted" } ?? "")</dd>")
         }
@@ -194,19 +195,19 @@ import PeerCacheTestTraits
 
     @Test func replacedPeerIsNotReportedAsDead() {
         var status = ClusterFixture.dead.status
-        #expect(status.lost.count == 1)
+        #expect(status.unreplacedDead.count == 1)
         status.members[3].name = "web-3"
-        #expect(status.lost.isEmpty && !status.findings.contains { $0.title.contains("died") })
+        #expect(status.unreplacedDead.isEmpty && !status.findings.contains { $0.title.contains("died") })
     }
 
     @Test func peerThatLostMostMembersIsReportedAsIsolated() {
         var status = ClusterFixture.three.status
-        for index in [1, 2] { status.members[index].lose(cause: .silent, seconds: 20) }
+        for index in [1, 2] { status.members[index].markDead(cause: .silent, seconds: 20) }
         #expect(status.findings.first?.title == "This peer may be partitioned")
         // The members have restarted twice, so the list also contains their earlier incarnations.
         status.members += status.members
         status.members += ClusterFixture.three.status.members[1...]
-        #expect(!status.isCutOff && status.findings.allSatisfy { $0.level == .good })
+        #expect(!status.mayBePartitioned && status.findings.allSatisfy { $0.level == .good })
     }
 
     @Test func numbersInNamesSortNumerically() throws {
@@ -226,22 +227,24 @@ import PeerCacheTestTraits
     }
 
     @Test func keysAreParsedInTheSelectedFormat() {
-        #expect(TypedKey(form: .text, key: "é").bytes == [0xC3, 0xA9])
-        #expect(TypedKey(form: .integer, key: " -2 ").bytes == (-2).keyBytes)
-        #expect(TypedKey(form: .integer, key: "18446744073709551615").bytes == UInt64.max.keyBytes)
+        #expect(KeyLookupForm(form: .text, key: "é").bytes == [0xC3, 0xA9])
+        #expect(KeyLookupForm(form: .integer, key: " -2 ").bytes == (-2).keyBytes)
+        #expect(KeyLookupForm(form: .integer, key: "18446744073709551615").bytes == UInt64.max.keyBytes)
         let uuid = UUID()
-        #expect(TypedKey(form: .uuid, key: uuid.uuidString).bytes == uuid.keyBytes)
-        #expect(TypedKey(form: .hexadecimal, key: "0x00 fF").bytes == [0, 255])
-        for wrong in ["0xf", "+f", "zz", "é1"] { #expect(TypedKey(form: .hexadecimal, key: wrong).bytes == nil) }
-        #expect(TypedKey(form: .integer, key: "1.5").bytes == nil && TypedKey(form: .uuid, key: "1").bytes == nil)
+        #expect(KeyLookupForm(form: .uuid, key: uuid.uuidString).bytes == uuid.keyBytes)
+        #expect(KeyLookupForm(form: .hexadecimal, key: "0x00 fF").bytes == [0, 255])
+        for wrong in ["0xf", "+f", "zz", "é1"] { #expect(KeyLookupForm(form: .hexadecimal, key: wrong).bytes == nil) }
+        #expect(KeyLookupForm(form: .integer, key: "1.5").bytes == nil && KeyLookupForm(form: .uuid, key: "1").bytes == nil)
     }
 
     @Test func numbersAreFormattedWithAtMostThreeDigits() {
-        #expect([0, 7, 999, 999.6, 1500, 43_210, 1_234_567].map { Figures.count($0) } == ["0", "7", "999", "1k", "1.5k", "43k", "1.2M"])
-        #expect([0.04, 99.95, 100, 50, 99.5].map { Figures.percent($0, of: 100) } == ["<0.1 %", ">99.9 %", "100 %", "50 %", "99.5 %"])
-        #expect([nil, 100_000, 1_250_000, 999_900_000].map { Figures.duration(nanoseconds: $0) } == ["–", "100 µs", "1.2 ms", "1 s"])
         #expect(
-            [0, 50, 3_040, 1e30, .infinity].map { Figures.duration(nanoseconds: $0) } == [
+            [0, 7, 999, 999.6, 1500, 43_210, 1_234_567].map { NumberFormat.count($0) } == ["0", "7", "999", "1k", "1.5k", "43k", "1.2M"])
+        #expect(
+            [0.04, 99.95, 100, 50, 99.5].map { NumberFormat.percent($0, of: 100) } == ["<0.1 %", ">99.9 %", "100 %", "50 %", "99.5 %"])
+        #expect([nil, 100_000, 1_250_000, 999_900_000].map { NumberFormat.duration(nanoseconds: $0) } == ["–", "100 µs", "1.2 ms", "1 s"])
+        #expect(
+            [0, 50, 3_040, 1e30, .infinity].map { NumberFormat.duration(nanoseconds: $0) } == [
                 "0.00 µs", "0.05 µs", "3 µs", "1e+21 s", "inf s",
             ])
     }

@@ -11,7 +11,7 @@ import PeerCacheTestTraits
 
     private func status(_ token: String?, _ headers: HTTPHeaders) -> HTTPResponseStatus? {
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/", headers: headers)
-        return AdminGate(token: token).refusal(of: AdminRequest(head, body: []))?.status
+        return AdminAccessControl(token: token).rejection(of: AdminRequest(head, body: []))?.status
     }
 
     @Test(arguments: ["localhost", "LOCALHOST:7601", "127.0.0.1", "127.0.0.1:80", "10.1.2.3:7601", "[::1]", "[::1]:7601"])

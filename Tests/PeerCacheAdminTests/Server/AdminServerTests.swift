@@ -37,7 +37,7 @@ import PeerCacheTestTraits
     @Test func probesNeedNoTokenAndRevealOnlyTheStatus() async throws {
         try await withAdmin(token: Self.token.replacing(" ", with: "-")) { _, port in
             for path in ["/healthz", "/readyz"] {
-                let response = try await RawRequest.ask(port, "GET \(path) HTTP/1.1\r\nHost: pod.example\r\n\r\n")
+                let response = try await RawRequest.roundTrip(port, "GET \(path) HTTP/1.1\r\nHost: pod.example\r\n\r\n")
                 #expect(response.hasPrefix("HTTP/1.1 200"))
                 #expect(["ok\n", "ready\n"].contains { response.hasSuffix("\r\n\r\n" + $0) })
             }
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
             $0.admin = .init(port: 0)
             $0.identity.weight = 0
         }
-        try await runAlone(configuration) { peer in
+        try await withRunningPeer(configuration) { peer in
             let port = try #require(peer.adminAddress?.split(separator: ":").last.flatMap { Int($0) })
             expect(503, try await RawRequest.get(port, "/readyz"))
             expect(200, try await RawRequest.get(port, "/healthz"))
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
 
     @Test func unknownHostIsRejected() async throws {
         try await withAdmin { _, port in
-            let response = try await RawRequest.ask(port, "GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n")
+            let response = try await RawRequest.roundTrip(port, "GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n")
             #expect(response.hasPrefix("HTTP/1.1 421"))
         }
     }
@@ -90,7 +90,7 @@ import PeerCacheTestTraits
             for peer in peers { pages.append(try await RawRequest.get(port, "/peers/\(peer.id)")) }
             let form = "cache=\(path)&form=Text&key=\(path)"
             pages.append(
-                try await RawRequest.ask(
+                try await RawRequest.roundTrip(
                     port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)"))
             #expect(pages[5].contains("<dd>cached</dd>"))
             for (index, page) in pages.enumerated() {
@@ -117,7 +117,7 @@ import PeerCacheTestTraits
             try await cache.set(secret, "Ada")
             for _ in 0..<2_000 { _ = try await cache.get(secret) }
             let form = "cache=sessions&form=Text&key=\(secret)"
-            let found = try await RawRequest.ask(
+            let found = try await RawRequest.roundTrip(
                 port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)")
             #expect(found.contains("<dd>cached</dd>") && !found.contains(secret))
             for path in ["/", "/caches/sessions", "/peers/\(peers[0].id)", "/metrics"] {
@@ -201,10 +201,10 @@ import PeerCacheTestTraits
                 "GET /\(long) HTTP/1.1\r\n\r\n", "GET / HTTP/1.1\r\nX: \(long)\r\n\r\n",
                 "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n\(long)",
             ] {
-                expect(413, try await RawRequest.ask(port, request))
+                expect(413, try await RawRequest.roundTrip(port, request))
             }
-            expect(400, try await RawRequest.ask(port, "\u{1}\u{2}\u{3}\r\n\r\n"))
-            expect(405, try await RawRequest.ask(port, "DELETE / HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+            expect(400, try await RawRequest.roundTrip(port, "\u{1}\u{2}\u{3}\r\n\r\n"))
+            expect(405, try await RawRequest.roundTrip(port, "DELETE / HTTP/1.1\r\nHost: localhost\r\n\r\n"))
             expect(404, try await RawRequest.get(port, "/../../etc/passwd"))
         }
     }
@@ -217,7 +217,9 @@ import PeerCacheTestTraits
             let error = try await expectError(.addressUnavailable) { try await second.run() }
             #expect(error?.message.contains("admin") == true && error?.message.contains("\(taken)") == true)
         }
-        try await runAlone(testConfiguration { $0.admin = .init(port: port) }) { peer in #expect(peer.adminAddress == "127.0.0.1:\(port)") }
+        try await withRunningPeer(testConfiguration { $0.admin = .init(port: port) }) { peer in
+            #expect(peer.adminAddress == "127.0.0.1:\(port)")
+        }
     }
 
     @Test func shutDownEventLoopGroupIsRejected() async throws {
@@ -247,7 +249,7 @@ import PeerCacheTestTraits
     }
 
     @Test func malformedPeerStatusDoesNotBreakThePage() async throws {
-        var status = try #require(ClusterFixture.three.status.told.first)
+        var status = try #require(ClusterFixture.three.status.reported.first)
         status.window = 0
         (status.storeBytes, status.storeLimit, status.seconds, status.unsettled) = (.max, 1, .min, .max)
         (status.processor, status.loopDelay, status.evictions) = (1e300, -1e300, .max)

@@ -9,14 +9,14 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct AdviceTests {
     private func status(_ change: (inout PeerStatus) -> Void) -> ClusterStatus {
         var status = ClusterFixture.three.status
-        for index in status.members.indices { status.members[index].told(change) }
+        for index in status.members.indices { status.members[index].updateStatus(change) }
         return status
     }
 
     private func expect(_ advice: AdviceKind, _ words: String, _ status: ClusterStatus) {
         var status = status
         let findings = status.findings.filter { $0.advice != nil }
-        #expect(findings.map(\.advice) == [advice] && findings.first?.toDo.contains(words) == true, "\(findings)")
+        #expect(findings.map(\.advice) == [advice] && findings.first?.remedy.contains(words) == true, "\(findings)")
         status.silenced = [advice]
         #expect(status.findings.map(\.level) == [.good])
     }
@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         expect(.uselessCache, "remove this cache", useless)
         // There is no advice if the condition has not persisted on every peer.
         var brief = useless
-        brief.members[1].told { $0.caches[0].costs?.isUseless = false }
+        brief.members[1].updateStatus { $0.caches[0].costs?.isUseless = false }
         #expect(brief.findings.map(\.level) == [.good])
     }
 
@@ -49,12 +49,12 @@ import PeerCacheTestTraits
         expect(.softTimeout, "`softTimeout`", slow)
         // With a `softTimeout` of zero, readers never wait for the loader.
         var zero = slow
-        for index in zero.members.indices { zero.members[index].told { $0.caches[0].costs?.softMilliseconds = 0 } }
+        for index in zero.members.indices { zero.members[index].updateStatus { $0.caches[0].costs?.softMilliseconds = 0 } }
         #expect(zero.findings.map(\.level) == [.good])
     }
 
     @Test func advisesMoreMemoryIfItWouldAddHits() {
-        let reads = ClusterFixture.three.status.told[0].caches.reduce(0.0) { $0 + Double($1.readCount) }
+        let reads = ClusterFixture.three.status.reported[0].caches.reduce(0.0) { $0 + Double($1.readCount) }
         let full = status { status in
             (status.storeBytes, status.hitsLostByHalf, status.hitsGainedByDouble) = (status.storeLimit, reads / 10, reads / 12)
             status.caches[0].misses += UInt64(reads / 5)
@@ -62,13 +62,13 @@ import PeerCacheTestTraits
         expect(.moreMemory, "`memory`", full)
         #expect(AdminPage(full, now: "").overview.text.contains("Hit ratio with half the memory: "))
         var roomy = full
-        for index in roomy.members.indices { roomy.members[index].told { $0.storeBytes = $0.storeLimit / 2 } }
+        for index in roomy.members.indices { roomy.members[index].updateStatus { $0.storeBytes = $0.storeLimit / 2 } }
         #expect(roomy.findings.map(\.level) == [.good])
     }
 
     /// One cache loads for reads that start on other peers, and the other has no loader. Neither may hide the other's misses in the total.
     @Test func totalHitsAreTheSumOfPerCacheHits() {
-        var loaded = CacheSum(name: "loaded", isStrict: false, copies: 1), sessions = loaded
+        var loaded = CacheTotals(name: "loaded", isStrict: false, copies: 1), sessions = loaded
         (loaded.peer, loaded.loads, sessions.own, sessions.misses) = (100, 60, 50, 50)
         #expect(ClusterStatus.all([loaded, sessions]).hits == 90)
     }

@@ -64,10 +64,10 @@ import PeerCacheTestTraits
             for key in 0..<300 { try await caches[key % 4].set(key, "v") }
             for key in 0..<100 { try await caches[key % 4].remove(key) }
             // For key 299, one of the three voters misses a removal. For key 300, one misses a value.
-            let core = caches[0].core, stamp = core.cluster.mint(above: .zero)
+            let core = caches[0].untyped, stamp = core.cluster.mint(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
-                let voters = core.cluster.table.routing.holders(core.hash(key.keyBytes), copies: 3)
-                return voters.compactMap { voter in caches.first { $0.core.cluster.me == voter }?.core }
+                let voters = core.cluster.table.routing.replicas(core.hash(key.keyBytes), copies: 3)
+                return voters.compactMap { voter in caches.first { $0.untyped.cluster.me == voter }?.untyped }
             }
             for voter in voters(of: 299).prefix(2) {
                 voter.key(299.keyBytes).withView { #expect(voter.apply(.tombstone(version: nil), to: $0, stamp: stamp) == .stored) }
@@ -101,7 +101,7 @@ import PeerCacheTestTraits
             for _ in 0..<2 {
                 let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
                 let cache = third.cache("c", key: Int.self, value: String.self)
-                try await gracefully(third) {
+                try await withGracefulShutdown(third) {
                     try await eventually("three members", seconds: 50) { third.readiness.isReady && third.snapshot().memberCount == 3 }
                     #expect(try await all(cache).count >= 5_000)
                 }

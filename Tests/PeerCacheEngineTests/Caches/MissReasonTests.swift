@@ -7,17 +7,17 @@ import Testing
 @testable import PeerCacheEngine
 import PeerCacheTestTraits
 
-/// Tests that misses are counted by reason and that `explain` reports the reason. `KeyPastTests` covers how accurate the reasons are.
+/// Tests that misses are counted by reason and that `explain` reports the reason. `RemovalCauseTests` covers how accurate the reasons are.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct MissReasonTests {
     private let clock = ManualClock()
 
     private func expect(
         _ reason: MissReason, of cache: Cache<Int, String>, keys: Range<Int>, sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
-        let before = cache.core.counters.value(reason.wire.counter), misses = cache.core.counters.misses
+        let before = cache.untyped.counters.value(reason.wire.counter), misses = cache.untyped.counters.misses
         for key in keys { _ = try await cache.get(key) }
-        let counted = cache.core.counters.value(reason.wire.counter) - before
-        #expect(counted == cache.core.counters.misses - misses && counted > 0, "\(reason)", sourceLocation: sourceLocation)
+        let counted = cache.untyped.counters.value(reason.wire.counter) - before
+        #expect(counted == cache.untyped.counters.misses - misses && counted > 0, "\(reason)", sourceLocation: sourceLocation)
     }
 
     @Test func eachReasonIsCountedAndExplained() async throws {
@@ -88,9 +88,9 @@ import PeerCacheTestTraits
                 #expect(try await bare[0].get(key) == nil)
                 #expect(try await loaded[0].get(key) == "\(key)")
             }
-            #expect(plain[0].core.counters.value(.missedNeverHeld) == 50)
-            #expect(bare[0].core.counters.misses == 50 && bare[0].core.counters.value(.missedLost) == 0)
-            #expect(loaded[0].core.counters.value(.missedLost) == 0)
+            #expect(plain[0].untyped.counters.value(.missedNeverHeld) == 50)
+            #expect(bare[0].untyped.counters.misses == 50 && bare[0].untyped.counters.value(.missedLost) == 0)
+            #expect(loaded[0].untyped.counters.value(.missedLost) == 0)
         }
     }
 
@@ -103,14 +103,14 @@ import PeerCacheTestTraits
             for key in 0..<200 { try await caches[0].set(key, "x") }
             for key in 0..<100 { try await caches[0].remove(key) }
             for key in 0..<100 { #expect(try await caches[0].getOrLoad(key) { nil } == nil) }
-            #expect(caches[0].core.counters.value(.missedRemoved) == 100 && caches[0].core.counters.misses == 100)
+            #expect(caches[0].untyped.counters.value(.missedRemoved) == 100 && caches[0].untyped.counters.misses == 100)
             var lost: [Int] = []
             for key in 100..<200 where try await caches[0].explain(key).owner == cluster.peers[2].id { lost.append(key) }
             #expect(lost.count > 5)
             try await cluster.kill(cluster.peers[2])
             try await cluster.settle()
             for key in lost { #expect(try await caches[0].getOrLoad(key) { "y" } == "y") }
-            #expect(caches[0].core.counters.value(.missedLost) == UInt64(lost.count))
+            #expect(caches[0].untyped.counters.value(.missedLost) == UInt64(lost.count))
         }
     }
 }

@@ -129,10 +129,10 @@ import PeerCacheTestTraits
                 try await eventually("all peers know the owner and serve their slots") {
                     peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                 }
-                let routing = peers[0].cluster.table.routing, hash = { caches[0].core.hash($0.keyBytes) } as (Int) -> UInt64
+                let routing = peers[0].cluster.table.routing, hash = { caches[0].untyped.hash($0.keyBytes) } as (Int) -> UInt64
                 let unresponsiveKey = try #require((0..<1_000).first { routing.owner(hash($0)) == unresponsive.id })
                 // The unresponsive peer is not a replica of these keys.
-                let otherKeys = (0..<1_000).filter { routing.holders(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
+                let otherKeys = (0..<1_000).filter { routing.replicas(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
                 try await caches[0].set(unresponsiveKey, "v")
                 try await eventually("the unresponsive owner is polled") { unresponsive.count(of: .readClock) > 0 }
                 for key in otherKeys.prefix(10) { try await caches[0].set(key, "v") }

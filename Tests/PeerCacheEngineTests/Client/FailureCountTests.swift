@@ -14,7 +14,7 @@ import PeerCacheTestTraits
 
     private func errors(_ cache: Cache<some Any, some Any>) -> [Kind: UInt64] {
         var counts: [Kind: UInt64] = [:]
-        for kind in Kind.allCases where cache.core.errors.value(kind) > 0 { counts[kind] = cache.core.errors.value(kind) }
+        for kind in Kind.allCases where cache.untyped.errors.value(kind) > 0 { counts[kind] = cache.untyped.errors.value(kind) }
         return counts
     }
 
@@ -43,9 +43,9 @@ import PeerCacheTestTraits
             try await expectError(.invalidConfiguration) { try await cache.remove("good", sourceVersion: 1) }
             #expect(errors(cache) == [.loadFailed: 21, .keyTooLong: 5, .invalidConfiguration: 1])
             #expect(errors(caches[1]) == [:], "errors are counted only at the caller")
-            let page = String(buffer: MetricsPage.text(peers[0].figures))
+            let page = String(buffer: MetricsPage.text(peers[0].statistics))
             for (code, count) in ["loadFailed": 21, "keyTooLong": 5, "overloaded": 0] {
-                #expect(page.contains("peercache_operation_errors_total{\(cache.core.metrics.labels.text),code=\"\(code)\"} \(count)\n"))
+                #expect(page.contains("peercache_operation_errors_total{\(cache.untyped.metrics.labels.text),code=\"\(code)\"} \(count)\n"))
             }
         }
     }

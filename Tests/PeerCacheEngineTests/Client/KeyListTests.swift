@@ -13,7 +13,7 @@ import PeerCacheTestTraits
 /// Tests how `getMany` handles duplicate and ambiguous keys.
 @Suite(.simulated) struct KeyListTests {
     /// A misbehaving key type that calls the body of `withKeyBytes` twice, with different bytes each time.
-    private struct TwoFaced: CacheKey {
+    private struct DoubleEncodedKey: CacheKey {
         let number: Int
 
         init(number: Int) { self.number = number }
@@ -62,8 +62,8 @@ import PeerCacheTestTraits
 
     @Test func keyWithTwoEncodingsNeverGetsAnotherKeysValue() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("two-faced", key: TwoFaced.self, value: [UInt8].self)
-            let keys = (0..<50).map(TwoFaced.init)
+            let cache = peers[0].cache("two-faced", key: DoubleEncodedKey.self, value: [UInt8].self)
+            let keys = (0..<50).map(DoubleEncodedKey.init)
             for key in keys { try await cache.set(key, [UInt8(key.number)]) }
             let found = try await cache.getMany(keys)
             #expect(found.allSatisfy { $0.value == [UInt8($0.key.number)] })

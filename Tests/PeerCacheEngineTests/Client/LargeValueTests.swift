@@ -32,7 +32,7 @@ import PeerCacheTestTraits
     }
 
     /// Runs `body` for all `ids` concurrently, and returns a description of each wrong result or error.
-    private func wrong(_ ids: [Int], _ body: @escaping @Sendable (Int) async throws -> Bool) async -> [String] {
+    private func failures(_ ids: [Int], _ body: @escaping @Sendable (Int) async throws -> Bool) async -> [String] {
         await withTaskGroup(of: String?.self) { group in
             for id in ids {
                 group.addTask {
@@ -50,14 +50,14 @@ import PeerCacheTestTraits
         try await withCaches(options) { caches in
             let ids = Array(0..<30)
             for cache in caches {
-                let writeFailures = await wrong(ids) { id in
+                let writeFailures = await failures(ids) { id in
                     try await cache.set(id, self.value(id))
                     return true
                 }
                 #expect(writeFailures == [])
             }
             for cache in caches {
-                let readFailures = await wrong(ids + ids + ids + ids) { try await cache.get($0) == self.value($0) }
+                let readFailures = await failures(ids + ids + ids + ids) { try await cache.get($0) == self.value($0) }
                 #expect(readFailures == [])
             }
         }
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
     /// Transferring all values takes longer than the timeout for a voter's response. The queued reads must not become misses.
     @Test func largeStrictReadsAreQueued() async throws {
         try await withReader { _, cache, ids in
-            let readFailures = await wrong((0..<500).map { ids[$0 % ids.count] }) { try await cache.get($0)?.count == 1_000_000 }
+            let readFailures = await failures((0..<500).map { ids[$0 % ids.count] }) { try await cache.get($0)?.count == 1_000_000 }
             #expect(readFailures == [])
         }
     }
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
 
     @Test func largeLoadedValuesAreQueued() async throws {
         try await withCaches(CacheOptions(copies: 1, nearFor: .zero), loader: { self.value($0) }) { caches in
-            let readFailures = await wrong(Array(0..<60)) { try await caches[0].get($0) == self.value($0) }
+            let readFailures = await failures(Array(0..<60)) { try await caches[0].get($0) == self.value($0) }
             #expect(readFailures == [])
         }
     }
@@ -119,7 +119,7 @@ import PeerCacheTestTraits
                 for task in reading { _ = await task.result }
             }
             for cache in caches {
-                let readFailures = await wrong(ids + ids) { try await cache.get($0) == self.value($0) }
+                let readFailures = await failures(ids + ids) { try await cache.get($0) == self.value($0) }
                 #expect(readFailures == [])
             }
         }

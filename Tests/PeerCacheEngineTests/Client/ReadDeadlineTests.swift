@@ -20,13 +20,13 @@ import PeerCacheTestTraits
     /// - Parameter respond: Runs on that event loop, and must eventually report a miss.
     /// - Returns: Whether the read waited for the miss.
     private func readWaitsForOwner(respond: @escaping @Sendable (UInt64, PeerConnection) -> Void) async throws -> Bool {
-        let answer: ScriptedPeer.Answer = { request, connection in
+        let answer: ScriptedPeer.Responder = { request, connection in
             if request.kind == .get { respond(request.id, connection) }
             return request.kind == .get
         }
         let hasWaited = Lock(false), group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         defer { group.shutdownGracefully { _ in } }
-        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero, throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: answer) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
     @Test func replicaCopiesSlotAgainIfReplacedConnectionBreaks() async throws {
         try await withTestCluster(2, prepare: { _ = Self.rows($0) }) { cluster in
             let (owner, replica) = (cluster.peers[0].cluster, cluster.peers[1].cluster), rows = Self.rows(cluster.peers[1])
-            let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.core.hash($0.keyBytes)) })
+            let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.untyped.hash($0.keyBytes)) })
             let current = try #require(owner.directory.connection(to: replica.me))
             // This connection never sends anything.
             let replaced = PeerConnection(

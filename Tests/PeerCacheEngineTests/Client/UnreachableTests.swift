@@ -20,16 +20,16 @@ import PeerCacheTestTraits
 
     /// The owner remains a member in this test, because a successor would know that the values are lost and report a miss.
     @Test func unreachableOwnerIsNotAMissWithThrowsIfUnreachable() async throws {
-        try await runAlone(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
+        try await withRunningPeer(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
             func cache(_ name: String, throwing: Bool) -> Cache<Int, String> {
                 let options = CacheOptions(copies: 1, nearFor: .zero, loadTimeout: .milliseconds(100), throwsIfUnreachable: throwing)
                 return peer.cache(name, key: Int.self, value: String.self, options: options)
             }
             let sessions = cache("sessions", throwing: true), pages = cache("pages", throwing: false)
-            let reportNoSlots: ScriptedPeer.Answer = { request, connection in
+            let reportNoSlots: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .claim else { return false }
                 Reply(id: request.id, connection: connection).send(
-                    .body(ByteBuffer(bytes: PageWriter.claimAnswer(ClaimAnswer(), floors: []))))
+                    .body(ByteBuffer(bytes: PayloadEncoder.reportResponse(ReportResponse(), clearWatermarks: []))))
                 return true
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }, answer: reportNoSlots) {
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
                     peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
                 }
                 func key(of cache: Cache<Int, String>, isOwn: Bool) throws -> Int {
-                    try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.core.hash($0.keyBytes)) == isOwn })
+                    try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) == isOwn })
                 }
                 let session = try key(of: sessions, isOwn: false), page = try key(of: pages, isOwn: false)
                 #expect(await outcome { try await sessions.get(session) } == "peerUnreachable")
@@ -50,7 +50,7 @@ import PeerCacheTestTraits
     }
 
     @Test func ownerThatIsShuttingDownIsNotAMiss() async throws {
-        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
+        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
             let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
@@ -63,7 +63,7 @@ import PeerCacheTestTraits
     @Test func peerThatHasNotJoinedDoesNotReportMisses() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
         let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
-        peer.cluster.life.enter(.searching(peer.transport, waitingEnds: nil))
+        peer.cluster.life.enter(.discovering(peer.transport, waitingEnds: nil))
         let alone = try Placement.build(members: [PlacementMember(id: peer.cluster.me)], digest: 1, ranks: 1)
         peer.cluster.table.publish(Routing(placement: alone, me: peer.cluster.me, view: nil))
         #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
@@ -76,7 +76,7 @@ import PeerCacheTestTraits
             let options = CacheOptions(throwsIfUnreachable: true)
             _ = ByteCache(cluster.peers[1], "sessions", options: options)
             try await eventually("the cache is announced") { cluster.peers[0].engine.caches["sessions"] != nil }
-            #expect(ByteCache(cluster.peers[0], "sessions", options: options).core.throwsIfUnreachable)
+            #expect(ByteCache(cluster.peers[0], "sessions", options: options).cache.throwsIfUnreachable)
         }
     }
 
@@ -101,7 +101,7 @@ import PeerCacheTestTraits
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)
         } _: { cluster in
             let peer = cluster.peers[0], seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
-            func answer(until deadline: Int64) async -> SealAnswer? {
+            func answer(until deadline: Int64) async -> SealResponse? {
                 await withCheckedContinuation { continuation in
                     peer.voters.answer(seal, scheme, until: deadline) { continuation.resume(returning: $0) }
                 }

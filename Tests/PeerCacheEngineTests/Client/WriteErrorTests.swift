@@ -21,7 +21,7 @@ import PeerCacheTestTraits
     }
 
     /// Publishes a placement in which a nonexistent peer owns all keys.
-    private func giveEverythingToAGhost(_ core: Cluster) throws {
+    private func assignAllKeysToNonexistentPeer(_ core: Cluster) throws {
         let nonexistent = PlacementMember(id: PeerID(high: 1, low: 1))
         let placement = try Placement.build(members: [nonexistent], digest: 0x6057, ranks: 1)
         core.table.publish(Routing(placement: placement, me: core.me, view: core.table.routing.view))
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
             configuration.identity.weight = 0
             configuration.requestTimeout = requestTimeout
         }
-        try await runAlone(configuration) { peer in
+        try await withRunningPeer(configuration) { peer in
             try await ScriptedPeer.join(peer, weight: 1, script: script) { owner, connection in
                 try await body(peer.cluster, cache(peer), owner, connection)
             }
@@ -48,7 +48,7 @@ import PeerCacheTestTraits
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(30) })
         peer.cluster.life.enter(.running(peer.transport))
         let cache = cache(peer)
-        try giveEverythingToAGhost(peer.cluster)
+        try assignAllKeysToNonexistentPeer(peer.cluster)
         try await expectBoth(.peerUnreachable, cache)
         // The same error is thrown if the key has no owner.
         peer.cluster.table.publish(Routing(placement: .empty, me: peer.cluster.me, view: nil))
@@ -78,7 +78,7 @@ import PeerCacheTestTraits
             let values = Dictionary(uniqueKeysWithValues: (0..<100).map { ($0, String(repeating: "v", count: 10_000)) })
             let write = Task { try await cache.setMany(values) }
             try await eventually("the owner receives the write") { owner.count(of: .setMany) == 1 }
-            try giveEverythingToAGhost(core)
+            try assignAllKeysToNonexistentPeer(core)
             try await expectError(.indeterminate) { try await write.value }
         }
     }
@@ -140,7 +140,7 @@ import PeerCacheTestTraits
         try await withOwner(requestTimeout: .seconds(2)) { core, cache, owner, connection in
             let write = Task { try await cache.set(1, "v") }
             try await eventually("the owner receives the write") { owner.count(of: .set) == 1 }
-            try giveEverythingToAGhost(core)
+            try assignAllKeysToNonexistentPeer(core)
             connection.close(.idle)
             let error = try await expectError(.indeterminate) { try await write.value }
             #expect((error?.underlying as? PeerCacheError)?.code == .peerUnreachable)
@@ -178,13 +178,13 @@ import PeerCacheTestTraits
             try await ScriptedPeer.join(peers[0], weight: 1) { replica, _ in
                 let core = peers[0].cluster
                 let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-                let owned = (0..<100).filter { core.table.routing.owner(cache.core.hash($0.keyBytes)) == core.me }
+                let owned = (0..<100).filter { core.table.routing.owner(cache.untyped.hash($0.keyBytes)) == core.me }
                 let key = try #require(owned.first)
-                let hashed = cache.core.key(key.keyBytes)
+                let hashed = cache.untyped.key(key.keyBytes)
                 try await expectError(.indeterminate) { try await cache.set(key, "v") }
-                #expect(cache.core.held(hashed) != nil)
+                #expect(cache.untyped.storedValue(hashed) != nil)
                 try await expectError(.indeterminate) { try await cache.remove(key) }
-                #expect(cache.core.held(hashed) == nil)
+                #expect(cache.untyped.storedValue(hashed) == nil)
                 try await eventually("the replica receives both writes") { replica.count(of: .apply) == 2 }
             }
         }

@@ -33,7 +33,7 @@ import PeerCacheTestTraits
             try await cluster.pause(cluster.peers[2])
             database.value = "new"
             await caches[0].invalidate(Self.keys)
-            #expect(cluster.peers[0].engine.pendingRemovals.waiting > 0, "the test needs a pending invalidation")
+            #expect(cluster.peers[0].engine.pendingRemovals.pendingCount > 0, "the test needs a pending invalidation")
             for key in Self.keys {
                 let value = try await caches[0].get(key)
                 #expect(value == "new", "key \(key)")
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
             try await cluster.pause(cluster.peers[2])
             database.value = "new"
             await caches[0].invalidate(tagged: "all")
-            #expect(cluster.peers[0].engine.pendingRemovals.waiting == 1)
+            #expect(cluster.peers[0].engine.pendingRemovals.pendingCount == 1)
             try await cluster.resume(cluster.peers[2])
             try await eventually("all members have acknowledged") { cluster.peers[0].engine.pendingRemovals.isIdle }
             for cache in caches {
@@ -69,12 +69,12 @@ import PeerCacheTestTraits
     /// If there are too many pending keys to track individually, the whole cache is cleared.
     @Test func tooManyPendingKeysClearTheCache() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.untyped
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
                 cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
-            for key in 0..<1_000 { invalidations.remember(.key(HeldKey(core.key(key.keyBytes), of: core))) }
-            #expect(invalidations.waiting < 100 && invalidations.covers(core.key(1.keyBytes), of: core))
+            for key in 0..<1_000 { invalidations.enqueue(.key(OwnedKey(core.key(key.keyBytes), of: core))) }
+            #expect(invalidations.pendingCount < 100 && invalidations.covers(core.key(1.keyBytes), of: core))
             #expect(await invalidations.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
         }
@@ -101,15 +101,15 @@ import PeerCacheTestTraits
     /// If a key is invalidated again after a retry or a write has begun, the new invalidation stays pending when that operation ends.
     @Test func laterInvalidationStaysPending() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core, key = core.key(1.keyBytes)
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.untyped, key = core.key(1.keyBytes)
             let invalidations = PendingRemovals(
                 cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
-            invalidations.remember(.key(HeldKey(key, of: core)))
-            let mark = invalidations.mark
-            invalidations.remember(.key(HeldKey(key, of: core)))
+            invalidations.enqueue(.key(OwnedKey(key, of: core)))
+            let mark = invalidations.sequenceNumber
+            invalidations.enqueue(.key(OwnedKey(key, of: core)))
             invalidations.forget(key, of: core, upTo: mark)
             #expect(invalidations.covers(key, of: core))
-            invalidations.forget(key, of: core, upTo: invalidations.mark)
+            invalidations.forget(key, of: core, upTo: invalidations.sequenceNumber)
             #expect(invalidations.isIdle)
         }
     }

@@ -62,9 +62,9 @@ import PeerCacheTestTraits
         try await withTestCluster(2, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let cache = caches(cluster, source)[0]
             try await cluster.settle()
-            let key = try #require(Self.keys.first { !cache.core.cluster.table.routing.isOwned(cache.core.hash($0.keyBytes)) })
+            let key = try #require(Self.keys.first { !cache.untyped.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) })
             // This is the load of a read whose owner does not answer.
-            async let early = cache.core.loadHere(cache.core.key(key.keyBytes))
+            async let early = cache.untyped.loadLocally(cache.untyped.key(key.keyBytes))
             try await eventually("the local load runs") { source.loads == 1 }
             try await cluster.pause(cluster.peers[1])
             source.change(to: "new")
@@ -98,9 +98,9 @@ import PeerCacheTestTraits
             try await cluster.settle()
             try await cluster.pause(cluster.peers[2])
             _ = try await expectError(.indeterminate) { try await caches[0].removeAll(taggedAnyOf: ["a", "b"]) }
-            #expect(cluster.peers[1].engine.store.tagLog.latestClock(in: caches[1].core.index) > 0)
+            #expect(cluster.peers[1].engine.store.tagLog.latestClock(in: caches[1].untyped.index) > 0)
             // No request is sent after the deadline.
-            let core = caches[0].core, before = cluster.peers[1].engine.store.tagLog.version
+            let core = caches[0].untyped, before = cluster.peers[1].engine.store.tagLog.version
             _ = try await expectError(.indeterminate) {
                 try await PeerCacheError.converting { try await core.removeAll(tagged: [core.tagNames.hash("c")], until: 0) }
             }

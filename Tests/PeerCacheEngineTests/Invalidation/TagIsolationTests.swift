@@ -41,7 +41,7 @@ import PeerCacheTestTraits
                 #expect(try await caches[0].getIfPresent(key) == nil)
             }
             for cache in caches {
-                let hasWarned = cache.core.hasWarnedOfTags.load(ordering: .relaxed)
+                let hasWarned = cache.untyped.hasWarnedOfTags.load(ordering: .relaxed)
                 #expect(hasWarned)
             }
         }
@@ -125,8 +125,8 @@ import PeerCacheTestTraits
             try await caches[0].removeAll(tagged: "red")
             try await others[0].removeAll(taggedAnyOf: names("other", laterRemovals))
             try await cluster.heal()
-            let returned = caches[2].core
-            for key in 0..<20 { #expect(returned.held(returned.key(key.keyBytes)) == nil, "key \(key)") }
+            let returned = caches[2].untyped
+            for key in 0..<20 { #expect(returned.storedValue(returned.key(key.keyBytes)) == nil, "key \(key)") }
             if laterRemovals == 0 { #expect(returned.store.tagLog.latestClock(in: returned.index) > 0) }
             for cache in caches { #expect(Set(try await cache.getMany(Self.keys).keys) == Set(20..<30)) }
         }
@@ -153,4 +153,4 @@ final class GatedSource: Sendable {
 }
 
 /// The number of reads that have joined the load of another read.
-func sharedWaits(_ caches: [Cache<Int, String>]) -> Int { caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) } }
+func sharedWaits(_ caches: [Cache<Int, String>]) -> Int { caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) } }

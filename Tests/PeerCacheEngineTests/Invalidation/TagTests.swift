@@ -64,7 +64,7 @@ import PeerCacheTestTraits
             }
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let thirdCache = cache(third)
-            try await gracefully(third) {
+            try await withGracefulShutdown(third) {
                 try await eventually("three members are ready", seconds: 50) {
                     (peers + [third]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                 }
@@ -84,7 +84,7 @@ import PeerCacheTestTraits
             try await caches[1].removeAll(tagged: "t")
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let cache = third.cache("c", key: Int.self, value: String.self)
-            try await gracefully(third) {
+            try await withGracefulShutdown(third) {
                 try await eventually("three members", seconds: 50) { third.readiness.isReady && third.snapshot().memberCount == 3 }
                 for key in 0..<100 { try await cache.expect(key, nil) }
             }
@@ -98,7 +98,7 @@ import PeerCacheTestTraits
         private let state = Lock<(value: String?, loads: Int)>((nil, 0))
 
         var loads: Int { state.withLock { $0.loads } }
-        func answers(_ value: String?) { state.withLock { $0.value = value } }
+        func setResult(_ value: String?) { state.withLock { $0.value = value } }
 
         func load() async throws -> Loaded<String> {
             let number = state.withLock { state in
@@ -122,7 +122,7 @@ import PeerCacheTestTraits
             }
             try await LoadingFixture.answers(peers)
             for key in 0..<6 {
-                source.answers(nil)
+                source.setResult(nil)
                 let before = source.loads
                 async let early = caches[0].get(key)
                 try await eventually("the load starts") { source.loads == before + 1 }
@@ -131,18 +131,18 @@ import PeerCacheTestTraits
                 let waits = sharedWaits(caches)
                 async let late = caches[1].get(key)
                 try await eventually("the second read joins the load") { sharedWaits(caches) == waits + 1 }
-                source.answers("v\(key)")
+                source.setResult("v\(key)")
                 #expect(try await [early, late] == ["v\(key) from load \(before + 1)", "v\(key) from load \(before + 2)"])
                 for cache in caches { try await cache.expect(key, "v\(key) from load \(before + 2)") }
                 #expect(source.loads == before + 2, "the later load is stored")
             }
             for key in 0..<6 {
-                source.answers("v\(key)")
+                source.setResult("v\(key)")
                 #expect(try await caches[0].get(key)?.hasPrefix("v\(key)") == true)
             }
             try await caches[0].removeAll(tagged: "v3")
             let before = source.loads
-            source.answers("other")
+            source.setResult("other")
             for key in 0..<6 { #expect(try await caches[0].get(key)?.hasPrefix(key == 3 ? "other" : "v\(key)") == true) }
             #expect(source.loads == before + 1)
         }

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
 
         /// The key of each call.
         var calls: [Int] { state.withLock { $0.calls } }
-        func give(_ value: String, to call: Int) { state.withLock { $0.values[call] = value } }
+        func complete(_ value: String, to call: Int) { state.withLock { $0.values[call] = value } }
 
         func load(_ key: Int) async throws -> String? {
             let call = state.withLock { state in
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
             let waiters = keys.map { id in Task { try await first.get(id) } }
             try await eventually("the old loads run") { loads.withLock { $0.old } == keys.count }
             isOld.withLock { $0 = false }
-            try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)])) { peer in
+            try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)])) { peer in
                 let second = peer.cache("c", key: Int.self, value: String.self, options: options, loader: loader)
                 try await eventually("two members") {
                     (peers + [peer]).allSatisfy { $0.snapshot().memberCount == 2 && $0.readiness.isReady }
@@ -72,13 +72,13 @@ import PeerCacheTestTraits
     @Test func loadAtFormerOwnerIsRedirected() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero)) }
-            let former = caches[0].core
+            let former = caches[0].untyped
             let key = try #require((0..<100).first { !former.cluster.table.routing.isOwned(former.hash($0.keyBytes)) })
             try await caches[1].set(key, "v")
-            try await eventually("the replica has the value") { former.held(former.key(key.keyBytes)) != nil }
-            let lease = Lease(stamp: former.cluster.mint(above: .zero), placement: 0)
+            try await eventually("the replica has the value") { former.storedValue(former.key(key.keyBytes)) != nil }
+            let lease = LoadToken(stamp: former.cluster.mint(above: .zero), placement: 0)
             let load = await former.owner.findOrLoad(former.key(key.keyBytes), lease: lease)
-            guard case .unsettled = load else {
+            guard case .notServing = load else {
                 Issue.record("\(load)")
                 return
             }
@@ -153,7 +153,7 @@ import PeerCacheTestTraits
             try await eventually("the second load runs") { loader.calls.count == 2 }
             let values = ["before", "after"], waiters = [before, after]
             for index in order {
-                loader.give(values[index], to: index)
+                loader.complete(values[index], to: index)
                 let value = try await waiters[index].value
                 #expect(value == values[index])
                 // A read that starts after only one load has finished joins the remaining load or gets the stored value.
@@ -162,7 +162,7 @@ import PeerCacheTestTraits
                     try await eventually("the third read joins the load") {
                         peers.contains { $0.snapshot().caches["c"]?.coalescedWaits == 1 }
                     }
-                    loader.give("after", to: 1)
+                    loader.complete("after", to: 1)
                     let value = try await third.value
                     #expect(value == "after")
                 }

@@ -10,8 +10,8 @@ import PeerCacheTestTraits
     /// Counts loads, both in total and at peak concurrency.
     private final class Gauge: Sendable {
         private let state = Lock((running: 0, most: 0, all: 0))
-        var most: Int { state.withLock { $0.most } }
-        var all: Int { state.withLock { $0.all } }
+        var peak: Int { state.withLock { $0.most } }
+        var total: Int { state.withLock { $0.all } }
 
         func run(_ body: () async throws -> Void) async rethrows {
             state.withLock { state in
@@ -43,8 +43,8 @@ import PeerCacheTestTraits
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<9000)
             #expect(found.count == 9000 && found.allSatisfy { $0.key == $0.value })
-            #expect(gauges.allSatisfy { 1...64 ~= $0.most }, "\(gauges.map(\.most)) at a time")
-            #expect(gauges.reduce(0) { $0 + $1.all } == 9000)
+            #expect(gauges.allSatisfy { 1...64 ~= $0.peak }, "\(gauges.map(\.peak)) at a time")
+            #expect(gauges.reduce(0) { $0 + $1.total } == 9000)
         }
     }
 
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<500)
             #expect(found.count == 500)
-            #expect(gauges.allSatisfy { $0.most <= 5 && $0.all > 0 })
+            #expect(gauges.allSatisfy { $0.peak <= 5 && $0.total > 0 })
             #expect(peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRefused == 0 }, "no load was rejected")
         }
     }
@@ -66,7 +66,7 @@ import PeerCacheTestTraits
             let (caches, gauges) = caches(peers, options) { _ in try await ClusterClock.sleep(for: .milliseconds(700)) }
             let found = try await caches[0].getMany(0..<800)
             #expect(found.count == 800)
-            #expect(gauges.reduce(0) { $0 + $1.all } == 800, "each key was loaded once")
+            #expect(gauges.reduce(0) { $0 + $1.total } == 800, "each key was loaded once")
         }
     }
 
@@ -75,11 +75,11 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .seconds(1)) }
             let call = Task { try await caches[0].getMany(0..<3000) }
-            try await eventually("both peers are loading") { gauges.allSatisfy { $0.all >= 64 } }
+            try await eventually("both peers are loading") { gauges.allSatisfy { $0.total >= 64 } }
             call.cancel()
             await #expect(throws: CancellationError.self) { try await call.value }
             try await eventually("no load runs") { peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRunning == 0 } }
-            #expect(gauges.allSatisfy { $0.all < 200 }, "\(gauges.map(\.all))")
+            #expect(gauges.allSatisfy { $0.total < 200 }, "\(gauges.map(\.total))")
         }
     }
 }

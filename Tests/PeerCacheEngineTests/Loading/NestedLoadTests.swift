@@ -21,9 +21,9 @@ import PeerCacheTestTraits
         let products = peer.cache("products", key: Int.self, value: String.self, options: .init(nearFor: .seconds(600), nearSampling: 0))
         try await products.set(1, "old")
         try await products.expect(1, "old")
-        _ = products.core.key(1.keyBytes).withView { key in
+        _ = products.untyped.key(1.keyBytes).withView { key in
             ByteBuffer(string: "new").withUnsafeReadableBytes {
-                products.core.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.cluster.mint(above: .zero))
+                products.untyped.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.cluster.mint(above: .zero))
             }
         }
         try #require(products.peek(1) == "old")
@@ -69,7 +69,7 @@ import PeerCacheTestTraits
     @Test func tasksOutsideOfARunningLoaderUseTheNearCache() async throws {
         let peer = try CachePeer.alone(), products = try await productsWithStaleNearEntry(peer), source = TestSource()
         let pages = peer.cache("pages", key: Int.self, value: String.self)
-        source.answers(.silence)
+        source.answers(.hang)
         let running = Task { try await pages.getOrLoad(1) { try await source.load() } }
         try await eventually("a loader runs") { source.loads == 1 }
         #expect(products.peek(1) == "old")

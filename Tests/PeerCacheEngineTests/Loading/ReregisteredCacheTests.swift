@@ -14,13 +14,13 @@ import PeerCacheTestTraits
             var options = CacheOptions()
             options.loadTimeout = .milliseconds(300)
             let former = peer.register("c", options: options, types: .untyped, loader: nil), key = former.key([1])
-            guard case .lease = await former.joinLoad(key, offers: true) else {
+            guard case .lease = await former.joinLoad(key, callerCanLoad: true) else {
                 Issue.record("the first caller should get the lease")
                 return
             }
-            async let other = former.joinLoad(key, offers: false)
+            async let other = former.joinLoad(key, callerCanLoad: false)
             let typed = peer.cache("c", key: Int.self, value: String.self)
-            #expect(typed.core !== former)
+            #expect(typed.untyped !== former)
             guard case .failed(let error as EngineError) = await other else {
                 Issue.record("the load has ended without an error")
                 return

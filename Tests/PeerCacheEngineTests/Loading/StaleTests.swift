@@ -14,8 +14,8 @@ import PeerCacheTestTraits
 
     @Test(arguments: Kind.allCases) func freshValueIsReturnedWithoutLoading(kind: Kind) async throws {
         try await Fixture.with(kind) { fixture in
-            fixture.hold("fresh", since: 30)
-            for answer in [TestSource.Answer.value("new"), .failure, .silence] {
+            fixture.storeOnAllPeers("fresh", secondsAgo: 30)
+            for answer in [TestSource.Behavior.value("new"), .failure, .hang] {
                 fixture.source.answers(answer)
                 try await fixture.expect("fresh")
             }
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: Kind.allCases) func staleValueIsServedIfLoaderFails(kind: Kind) async throws {
         try await Fixture.with(kind) { fixture in
-            for key in 0..<10 { fixture.hold("old", key, since: 90) }
+            for key in 0..<10 { fixture.storeOnAllPeers("old", key, secondsAgo: 90) }
             fixture.source.answers(.value("new"))
             try await fixture.expect("new", 0)
             fixture.source.answers(.failure)
@@ -35,8 +35,8 @@ import PeerCacheTestTraits
             #expect(fixture.source.loads - before <= 3, "loads back off after a failure")
             let many = try await fixture.caches[0].getMany(1..<10)
             #expect(many.count == 9 && many.allSatisfy { $0.value == "old" })
-            #expect(fixture.caches.reduce(0) { $0 + $1.core.counters.value(.expiredHits) } >= 9)
-            fixture.hold("older still", 20, since: 121)
+            #expect(fixture.caches.reduce(0) { $0 + $1.untyped.counters.value(.expiredHits) } >= 9)
+            fixture.storeOnAllPeers("older still", 20, secondsAgo: 121)
             await fixture.expectFailure(20)
             // A removed value is never served stale.
             try await fixture.caches[1].remove(1)
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases) func staleValueIsNotServedAfterStaleFor(kind: Kind) async throws {
         try await Fixture.with(kind) { fixture in
             fixture.source.answers(.failure)
-            fixture.hold("old", since: 118)
+            fixture.storeOnAllPeers("old", secondsAgo: 118)
             try await fixture.expect("old")
             try await eventually("the stale window ends") {
                 for cache in fixture.caches {
@@ -66,8 +66,8 @@ import PeerCacheTestTraits
 
     @Test(arguments: Kind.allCases) func staleValueIsServedAfterSoftTimeout(kind: Kind) async throws {
         try await Fixture.with(kind, { $0.softTimeout = .milliseconds(20) }) { fixture in
-            fixture.source.answers(.silence)
-            fixture.hold("old", since: 90)
+            fixture.source.answers(.hang)
+            fixture.storeOnAllPeers("old", secondsAgo: 90)
             for _ in 0..<3 { try await fixture.expect("old") }
             #expect(fixture.source.loads == 1, "all reads share one load")
             // All reads have returned, but the load still completes and its result is stored.
@@ -76,7 +76,7 @@ import PeerCacheTestTraits
             try await fixture.expect("new")
             #expect(fixture.source.loads == 1)
             // Without a stale value, the read waits for the loader.
-            fixture.source.answers(.silence)
+            fixture.source.answers(.hang)
             let reader = Task { try await fixture.caches[0].get(2) }
             try await eventually("the load starts") { fixture.source.loads == 2 }
             try await ClusterClock.sleep(for: .milliseconds(50))
@@ -88,14 +88,14 @@ import PeerCacheTestTraits
     /// The key is removed while a load continues in the background, after its readers got the stale value.
     @Test(arguments: Kind.allCases) func removalDiscardsResultOfRunningRefresh(kind: Kind) async throws {
         try await Fixture.with(kind, { $0.softTimeout = .zero }) { fixture in
-            fixture.source.answers(.silence)
-            fixture.hold("old", since: 90)
+            fixture.source.answers(.hang)
+            fixture.storeOnAllPeers("old", secondsAgo: 90)
             try await fixture.expect("old")
             try await eventually("the load starts") { fixture.source.loads == 1 }
             try await fixture.caches[1].remove(1)
             fixture.source.answers(.value("from before"))
             try await eventually("the load has ended") { fixture.peers.allSatisfy { $0.snapshot().caches["c"]?.loadsRunning == 0 } }
-            #expect(fixture.caches.allSatisfy { $0.core.held($0.core.key(1.keyBytes), orExpired: true) == nil })
+            #expect(fixture.caches.allSatisfy { $0.untyped.storedValue($0.untyped.key(1.keyBytes), orExpired: true) == nil })
             fixture.source.answers(.value("new"))
             try await fixture.expect("new")
         }
@@ -103,8 +103,8 @@ import PeerCacheTestTraits
 
     @Test(arguments: Kind.allCases) func valueIsRefreshedBeforeItExpires(kind: Kind) async throws {
         try await Fixture.with(kind, { ($0.refreshAt, $0.staleFor) = (0.5, .zero) }) { fixture in
-            fixture.source.answers(.silence)
-            fixture.hold("fresh", since: 50)
+            fixture.source.answers(.hang)
+            fixture.storeOnAllPeers("fresh", secondsAgo: 50)
             for _ in 0..<3 { try await fixture.expect("fresh") }
             try await eventually("the refresh starts while the value is fresh") { fixture.source.loads > 0 }
             for _ in 0..<3 { try await fixture.expect("fresh") }
@@ -114,13 +114,13 @@ import PeerCacheTestTraits
             #expect(fixture.source.loads == 1)
             // If the refresh fails, the value is kept and further refreshes back off.
             fixture.source.answers(.failure)
-            fixture.hold("fresh", 2, since: 50)
+            fixture.storeOnAllPeers("fresh", 2, secondsAgo: 50)
             for _ in 0..<20 { try await fixture.expect("fresh", 2) }
             try await eventually("a refresh is attempted") { fixture.source.loads > 1 }
             #expect(fixture.source.loads < 10)
             // If the data source no longer has the value, the refresh removes it.
             fixture.source.answers(.value(nil))
-            fixture.hold("gone", 3, since: 50)
+            fixture.storeOnAllPeers("gone", 3, secondsAgo: 50)
             try await eventually("the value is removed") { try await fixture.caches[0].get(3) == nil }
         }
     }
@@ -138,7 +138,7 @@ import PeerCacheTestTraits
             await fixture.expectFailure()
             // If the loader returns `nil`, the stale value is removed.
             fixture.source.answers(.value(nil))
-            fixture.hold("old", 2, since: 90)
+            fixture.storeOnAllPeers("old", 2, secondsAgo: 90)
             try await fixture.expect(nil, 2)
             fixture.source.answers(.failure)
             try await fixture.expect(nil, 2)
@@ -147,7 +147,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: Kind.allCases) func expiredValueIsAMissWithoutLoader(kind: Kind) async throws {
         try await Fixture.with(kind, hasLoader: false) { fixture in
-            fixture.hold("old", since: 90)
+            fixture.storeOnAllPeers("old", secondsAgo: 90)
             try await fixture.expect(nil)
             #expect(fixture.caches.allSatisfy { $0.peek(1) == nil })
             #expect(try await fixture.caches[0].getMany([1]).isEmpty)
@@ -164,14 +164,14 @@ import PeerCacheTestTraits
         }
         try await withCluster(of: 1) { peers in
             let first = cache(peers[0])
-            for key in 0..<20 { LoadingFixture(peers: peers, caches: [first], source: source).hold(value, key, since: 90) }
+            for key in 0..<20 { LoadingFixture(peers: peers, caches: [first], source: source).storeOnAllPeers(value, key, secondsAgo: 90) }
             let next = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let second = cache(next)
-            try await gracefully(next) {
+            try await withGracefulShutdown(next) {
                 try await eventually("the new peer has joined") { next.readiness.isReady && next.snapshot().memberCount == 2 }
                 for key in 0..<20 { #expect(try await second.get(key) == value) }
                 try await eventually("the new peer stores the expired values") {
-                    (0..<20).allSatisfy { second.core.held(second.core.key($0.keyBytes), orExpired: true) != nil }
+                    (0..<20).allSatisfy { second.untyped.storedValue(second.untyped.key($0.keyBytes), orExpired: true) != nil }
                 }
             }
         }

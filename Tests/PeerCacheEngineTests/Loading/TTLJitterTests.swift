@@ -13,13 +13,13 @@ import PeerCacheTestTraits
     private static let keys = Array(0..<120)
 
     /// Returns the milliseconds from stamp to expiry for each key, and checks that all replicas agree on the expiry.
-    private func lives(_ keys: [Int], _ fixture: LoadingFixture) async throws -> [Int] {
+    private func lifetimes(_ keys: [Int], _ fixture: LoadingFixture) async throws -> [Int] {
         var lives: [Int] = []
         for key in keys {
             var expiries: [(stamp: Stamp, expiry: Tick?)] = []
             try await eventually("all replicas have key \(key)") {
                 expiries = fixture.caches.compactMap { cache in
-                    cache.core.key(key.keyBytes).withView { cache.core.heldInfo($0) }.map { ($0.stamp, $0.expiry) }
+                    cache.untyped.key(key.keyBytes).withView { cache.untyped.storedInfo($0) }.map { ($0.stamp, $0.expiry) }
                 }
                 return expiries.count == fixture.caches.count && Set(expiries.map(\.stamp)).count == 1
             }
@@ -44,13 +44,13 @@ import PeerCacheTestTraits
             let cache = fixture.caches[0], keys = Self.keys
             fixture.source.answers(.value("loaded"))
             #expect(try await cache.getMany(keys).count == keys.count)
-            expectJitter(try await lives(keys, fixture))
+            expectJitter(try await lifetimes(keys, fixture))
             try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "set") }))
-            expectJitter(try await lives(keys, fixture))
+            expectJitter(try await lifetimes(keys, fixture))
             for key in keys { try await cache.set(key, "again") }
-            expectJitter(try await lives(keys, fixture))
+            expectJitter(try await lifetimes(keys, fixture))
             for key in keys { try await cache.set(key, "exact", ttl: .seconds(50)) }
-            #expect(try await lives(keys, fixture).allSatisfy { 49_900...50_064 ~= $0 })
+            #expect(try await lifetimes(keys, fixture).allSatisfy { 49_900...50_064 ~= $0 })
         }
     }
 
@@ -58,9 +58,9 @@ import PeerCacheTestTraits
         try await LoadingFixture.with(.fast, { ($0.ttlJitter, $0.staleFor) = (0.5, .zero) }) { fixture in
             let cache = fixture.caches[0], keys = Self.keys
             for key in keys { try await cache.update(key) { $0 = "new" } }
-            expectJitter(try await lives(keys, fixture))
+            expectJitter(try await lifetimes(keys, fixture))
             for key in keys { #expect(try await cache.getOrLoad(key + 1000) { "mine" } == "mine") }
-            expectJitter(try await lives(keys.map { $0 + 1000 }, fixture))
+            expectJitter(try await lifetimes(keys.map { $0 + 1000 }, fixture))
         }
     }
 

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
                 for _ in 0..<20 { _ = try await cache.getMany(0..<8) }
                 return peers[0].engine.hotKeys.top(20).count == 8
             }
-            #expect(cache.core.counters.value(.nearHits) > 0)
+            #expect(cache.untyped.counters.value(.nearHits) > 0)
         }
     }
 

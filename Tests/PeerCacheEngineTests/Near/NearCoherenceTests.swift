@@ -76,11 +76,11 @@ private final class Number: Sendable {
     /// The write happens after the owner has read the value without the store's lock, and before it has finished its response.
     @Test(arguments: [3, 5000]) func valueReplacedDuringReadIsInvalidated(bytes: Int) async throws {
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers), core = caches[0].core
+            let caches = try await caches(peers), core = caches[0].untyped
             let key = core.key(try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first).keyBytes)
             @Sendable func write(_ letter: UInt8) -> Bool {
                 let value = Content.value(ByteBuffer(repeating: letter, count: bytes), ttl: nil, isFill: false)
-                return if case .copy = core.owner.store(KeyOwner.Write(content: value), to: key).step { true } else { false }
+                return if case .replicate = core.owner.store(KeyOwner.Write(content: value), to: key).step { true } else { false }
             }
             let reader = try #require(PeerID(peers[1].id).flatMap { peers[0].cluster.directory.connection(to: $0) })
             try #require(write(1))
@@ -88,7 +88,7 @@ private final class Number: Sendable {
                 var wire = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 (wire.id, wire.key) = (.max, key.bytes)  // No caller waits for this ID.
                 let request = CacheRequest(IncomingMessage(wire, on: reader), cache: core, callers: peers[0].engine.callers)
-                let isAnswered = request.answerHeld(keepsNear: true) { write(2) }
+                let isAnswered = request.respondWithStoredValue(keepsNear: true) { write(2) }
                 #expect(isAnswered && peers[0].snapshot().invalidationsSent == 1)
             }
         }
@@ -121,7 +121,7 @@ private final class Number: Sendable {
                 for cache in caches { try await cache.expect(key, "old") }
                 before[key] = try await caches[0].explain(key).owner
             }
-            try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)])) { third in
+            try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)])) { third in
                 let thirdCache = try await self.caches([third])[0]
                 try await eventually("all agree on three members") {
                     ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
@@ -173,9 +173,9 @@ private final class Number: Sendable {
     }
 
     @Test func strictCachesDisableNearCacheByDefault() {
-        #expect(CacheOptions().nearLife == .seconds(1) && CacheOptions(copies: 3, ackedBy: 2).nearLife == .seconds(1))
-        #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2).nearLife == .zero)
-        #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, nearFor: .seconds(2)).nearLife == .seconds(2))
+        #expect(CacheOptions().effectiveNearFor == .seconds(1) && CacheOptions(copies: 3, ackedBy: 2).effectiveNearFor == .seconds(1))
+        #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2).effectiveNearFor == .zero)
+        #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, nearFor: .seconds(2)).effectiveNearFor == .seconds(2))
     }
 
     // MARK: Scripted owner
@@ -191,7 +191,7 @@ private final class Number: Sendable {
     /// The owner answers reads with the value "v", stamp 1, and the invalidation sequence number that is passed to `body`. When it is asked
     /// for a key's current stamp, it reports the clock value in `held`.
     private func withScriptedOwner(
-        held: Number = Number(0), _ body: (CachePeer, Cache<Int, String>, ScriptedPeer, Number, (Int, Int)) async throws -> Void
+        ownerClock: Number = Number(0), _ body: (CachePeer, Cache<Int, String>, ScriptedPeer, Number, (Int, Int)) async throws -> Void
     ) async throws {
         let number = Number(5)
         try await withCluster(of: 1) { peers in
@@ -201,7 +201,7 @@ private final class Number: Sendable {
                 answer: { request, connection in
                     if request.kind == .inspect {
                         var response = WireResponse(id: request.id, status: .absent)
-                        response.stamp = Stamp(clock: held.value, origin: 1)
+                        response.stamp = Stamp(clock: ownerClock.value, origin: 1)
                         connection.respond(response)
                     }
                     guard request.kind == .get else { return request.kind == .inspect }
@@ -231,7 +231,7 @@ private final class Number: Sendable {
         }
     }
 
-    private func tell(
+    private func sendInvalidation(
         _ peer: CachePeer, _ owner: ScriptedPeer, _ subject: WireInvalidation.Subject, number: UInt64
     ) async throws {
         let connection = try #require(PeerID(peer.id).flatMap { owner.connection(to: $0) })
@@ -249,10 +249,10 @@ private final class Number: Sendable {
 
     @Test func sequenceGapInvalidatesAllEntriesFromOwner() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
-            try await tell(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 6)
+            try await sendInvalidation(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 6)
             #expect(cache.peek(keys.0) == nil && cache.peek(keys.1) == "v" && peer.snapshot().invalidationGaps == 0)
             // Invalidation 7 is lost.
-            try await tell(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 8)
+            try await sendInvalidation(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 8)
             #expect(cache.peek(keys.1) == nil && peer.snapshot().invalidationGaps == 1)
             number.value = 8
             try await cache.expect(keys.1, "v")
@@ -263,14 +263,14 @@ private final class Number: Sendable {
             #expect(cache.peek(keys.1) == nil && cache.peek(keys.0) == nil && peer.snapshot().invalidationGaps == 2)
             try await cache.expect(keys.0, "v")
             #expect(cache.peek(keys.0) == "v")
-            try await tell(peer, owner, .everything, number: 10)
+            try await sendInvalidation(peer, owner, .everything, number: 10)
             #expect(cache.peek(keys.0) == nil && peer.snapshot().invalidationGaps == 2)
         }
     }
 
     @Test func responseWithoutSequenceNumberIsNotCached() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
-            try await tell(peer, owner, .everything, number: 6)
+            try await sendInvalidation(peer, owner, .everything, number: 6)
             number.value = 0
             try await cache.expect(keys.0, "v")
             #expect(cache.peek(keys.0) == nil)
@@ -279,7 +279,7 @@ private final class Number: Sendable {
 
     @Test func futureStampDoesNotRaiseWatermark() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
-            try await tell(peer, owner, .key(hash: Self.hash(keys.0), below: Stamp(clock: .max, origin: 1)), number: 6)
+            try await sendInvalidation(peer, owner, .key(hash: Self.hash(keys.0), below: Stamp(clock: .max, origin: 1)), number: 6)
             #expect(cache.peek(keys.0) == nil && cache.peek(keys.1) == nil)
             try await cache.expect(keys.0, "v")
             #expect(cache.peek(keys.0) == "v")
@@ -288,7 +288,7 @@ private final class Number: Sendable {
 
     @Test func staleHitsAreCountedAmongTheSamples() async throws {
         let held = Number(0)
-        try await withScriptedOwner(held: held) { peer, cache, owner, number, keys in
+        try await withScriptedOwner(ownerClock: held) { peer, cache, owner, number, keys in
             /// Makes one near-cache hit and waits until it is compared with the owner's stamp. Earlier hits may be sampled along with it.
             /// Returns `true` if all samples were stale, `false` if none were, and `nil` otherwise.
             func isStale(_ clock: UInt64) async throws -> Bool? {

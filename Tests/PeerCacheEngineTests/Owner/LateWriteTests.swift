@@ -13,9 +13,10 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct LateWriteTests {
     /// Sends a write whose start time is `milliseconds` from now. A negative offset is in the past.
     private func write(
-        _ content: Content, of key: Int, at owner: CachePeer, by caller: Cache<Int, String>, begun milliseconds: Int64, deadline: UInt32
+        _ content: Content, of key: Int, at owner: CachePeer, by caller: Cache<Int, String>, startOffset milliseconds: Int64,
+        deadline: UInt32
     ) async throws -> ResponseStatus {
-        let core = caller.core, now = Int64(ClusterClock.wallMilliseconds)
+        let core = caller.untyped, now = Int64(ClusterClock.wallMilliseconds)
         let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
         let message = core.message(.write(begun: stamp, fence: .zero, keepsNear: false), key: key.keyBytes, content: content)
         return try await send(message, from: core.cluster, to: owner, timeoutMilliseconds: deadline)
@@ -42,7 +43,7 @@ import PeerCacheTestTraits
         let options = CacheOptions(copies: 3, ackedBy: acks, nearFor: .zero)
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
-            let key = try #require((0..<100).first { peers[0].cluster.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
+            let key = try #require((0..<100).first { peers[0].cluster.table.routing.isOwned(caches[0].untyped.hash($0.keyBytes)) })
             try await body(peers[0], caches[1], key)
         }
     }
@@ -52,12 +53,12 @@ import PeerCacheTestTraits
             try await cache.set(key, "old")
             let values = ["new", String(repeating: "n", count: 300_000)]
             for content in try values.map(value) + [.tombstone()] {
-                let status = try await write(content, of: key, at: owner, by: cache, begun: -5_000, deadline: 2_000)
+                let status = try await write(content, of: key, at: owner, by: cache, startOffset: -5_000, deadline: 2_000)
                 #expect(status == .tooLate)
                 #expect(try await cache.get(key) == "old")
             }
             // A long timeout makes no difference, because a caller does not wait that long for an unresponsive owner.
-            let status = try await write(try value("new"), of: key, at: owner, by: cache, begun: -5_000, deadline: 60_000)
+            let status = try await write(try value("new"), of: key, at: owner, by: cache, startOffset: -5_000, deadline: 60_000)
             #expect(status == .tooLate)
         }
     }
@@ -65,7 +66,7 @@ import PeerCacheTestTraits
     /// The first attempt of a `set` is stuck on a connection. The caller repeats it on another one, and then removes the key.
     @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
-            let core = cache.core, first = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
+            let core = cache.untyped, first = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
                 let message = core.message(.write(begun: begun, fence: fence, keepsNear: false), key: key.keyBytes, content: content)
                 // Without a deadline, only the fence can reject the attempt.
@@ -83,12 +84,12 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [false, true]) func writesCarryTheStartOfTheLastUnansweredAttempt(isBatch: Bool) async throws {
-        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let requests = Lock<[(begun: Stamp, fence: Stamp)]>([])
-            let ignoreFirst: ScriptedPeer.Answer = { request, _ in
+            let ignoreFirst: ScriptedPeer.Responder = { request, _ in
                 guard [.set, .setMany, .remove].contains(request.kind) else { return false }
                 return requests.withLock { requests in
-                    requests.append((request.stamp, request.guardStamp))
+                    requests.append((request.stamp, request.expectedStamp))
                     return requests.count == 1
                 }
             }
@@ -107,24 +108,24 @@ import PeerCacheTestTraits
         try await withOwner(ackedBy: acks) { owner, cache, key in
             for (milliseconds, deadline) in [(-500, 60_000), (5_000, 1), (-5_000, 0)] as [(Int64, UInt32)] {
                 let new = "\(milliseconds) \(deadline)"
-                let status = try await write(try value(new), of: key, at: owner, by: cache, begun: milliseconds, deadline: deadline)
+                let status = try await write(try value(new), of: key, at: owner, by: cache, startOffset: milliseconds, deadline: deadline)
                 #expect(status == .ok)
                 #expect(try await cache.get(key) == new)
-                #expect(try await write(.tombstone(), of: key, at: owner, by: cache, begun: milliseconds, deadline: deadline) == .ok)
+                #expect(try await write(.tombstone(), of: key, at: owner, by: cache, startOffset: milliseconds, deadline: deadline) == .ok)
                 #expect(try await cache.get(key) == nil)
             }
             // A large value is allowed more time, because it takes longer to transfer.
             let long = String(repeating: "n", count: 300_000)
-            #expect(try await write(try value(long), of: key, at: owner, by: cache, begun: -5_000, deadline: 60_000) == .ok)
+            #expect(try await write(try value(long), of: key, at: owner, by: cache, startOffset: -5_000, deadline: 60_000) == .ok)
             #expect(try await cache.get(key) == long)
         }
     }
 
     /// A request carries the start time of the call, so that time spent in the caller's own queues counts towards the deadline.
     @Test func writeRequestCarriesItsStartTime() async throws {
-        try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
+        try await withRunningPeer(testConfiguration { $0.identity.weight = 0 }) { peer in
             let before = peer.cluster.clock.reading(), stamps = Lock<[Stamp]>([])
-            let recordStamp: ScriptedPeer.Answer = { request, _ in
+            let recordStamp: ScriptedPeer.Responder = { request, _ in
                 if request.kind == .set || request.kind == .remove { stamps.withLock { $0.append(request.stamp) } }
                 return false
             }

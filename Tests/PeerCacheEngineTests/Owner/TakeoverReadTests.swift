@@ -23,14 +23,14 @@ import PeerCacheTestTraits
 
     /// Passes `body` the old peer, a newcomer, and keys that the newcomer needs about a minute to reach in the background.
     private func duringTakeover(_ body: (_ old: CachePeer, _ newcomer: CachePeer, _ keys: [Int]) async throws -> Void) async throws {
-        try await runAlone(testConfiguration { $0.memory = .megabytes(64) }) { old in
+        try await withRunningPeer(testConfiguration { $0.memory = .megabytes(64) }) { old in
             for key in 0..<6_000 { try await Self.rows(old).set(key, Self.value, tags: ["all"]) }
             let configuration = testConfiguration(seeds: [try #require(old.address)]) {
                 ($0.transferRate, $0.handOverTimeout) = (.bytes(64 << 10), .zero)
             }
             let newcomer = try CachePeer(configuration: configuration)
             _ = Self.rows(newcomer)
-            try await gracefully(newcomer) {
+            try await withGracefulShutdown(newcomer) {
                 try await eventually("the transfer has begun") { newcomer.cluster.counters.value(.bytesPulled) > 0 }
                 let owned = (0..<6_000).filter { newcomer.cluster.table.routing.isOwned(hash($0, newcomer)) }
                 try await body(old, newcomer, owned.sorted { hash($0, newcomer) < hash($1, newcomer) }.suffix(20))
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         }
     }
 
-    private func hash(_ key: Int, _ peer: CachePeer) -> UInt64 { Self.rows(peer).core.hash(key.keyBytes) }
+    private func hash(_ key: Int, _ peer: CachePeer) -> UInt64 { Self.rows(peer).untyped.hash(key.keyBytes) }
 
     @Test func hitsDoNotWaitForTheirSlots() async throws {
         try await duringTakeover { old, newcomer, keys in
@@ -75,10 +75,10 @@ import PeerCacheTestTraits
 
     @Test func largeValueWaitsForItsSlot() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let cache = Self.rows(old).core, large = String(repeating: "x", count: WireLimits.chunkBytes + 1)
-            var found = try #require(cache.held(cache.key(keys[0].keyBytes)))
+            let cache = Self.rows(old).untyped, large = String(repeating: "x", count: WireLimits.chunkBytes + 1)
+            var found = try #require(cache.storedValue(cache.key(keys[0].keyBytes)))
             (found.bytes, found.stamp) = (ByteBuffer(string: large), found.stamp.successor)
-            cache.takeIn(found, as: cache.key(keys[0].keyBytes))
+            cache.applyReplicated(found, as: cache.key(keys[0].keyBytes))
             try await Self.rows(old).expect(keys[0], large)
             #expect(newcomer.engine.replicator.isServing(hash(keys[0], newcomer)))
         }
@@ -96,16 +96,16 @@ import PeerCacheTestTraits
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfItsRemoval() async throws {
         try await duringTakeover { old, newcomer, keys in
-            Self.rows(newcomer).core.clearHere(upTo: newcomer.cluster.mint(above: .zero))
+            Self.rows(newcomer).untyped.clearLocally(upTo: newcomer.cluster.mint(above: .zero))
             for key in keys { try await Self.rows(old).expect(key, nil) }
         }
     }
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfTheRemovalOfItsTag() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let cache = Self.rows(old).core, clock = newcomer.cluster.mint(above: .zero).clock
+            let cache = Self.rows(old).untyped, clock = newcomer.cluster.mint(above: .zero).clock
             let tag = cache.tagNames.hash("all")
-            Self.rows(newcomer).core.removeHere([TagRemovalRecord(tag: tag, clock: clock)])
+            Self.rows(newcomer).untyped.removeLocally([TagRemovalRecord(tag: tag, clock: clock)])
             for key in keys { try await Self.rows(old).expect(key, nil) }
         }
     }

@@ -71,18 +71,18 @@ import PeerCacheTestTraits
 
     @Test func interveningWriteCausesConflict() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = counters(peers)[0], key = cache.core.key(7.keyBytes), owner = cache.core.owner
+            let cache = counters(peers)[0], key = cache.untyped.key(7.keyBytes), owner = cache.untyped.owner
             func value(_ byte: UInt8) -> Content { .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false) }
             for other in [value(2), .tombstone()] {
                 try await cache.set(7, 1)
-                let look = try #require(await owner.look(at: key))
+                let look = try #require(await owner.readForUpdate(at: key))
                 _ = owner.store(KeyOwner.Write(content: other), to: key)
-                #expect(owner.store(KeyOwner.Write(content: value(3), look: look), to: key).status == .overtaken)
+                #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: look), to: key).status == .overtaken)
             }
-            let look = try #require(await owner.look(at: key))
+            let look = try #require(await owner.readForUpdate(at: key))
             #expect(look.found == nil)
             try await cache.removeAll()
-            #expect(owner.store(KeyOwner.Write(content: value(3), look: look), to: key).status == .overtaken)
+            #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: look), to: key).status == .overtaken)
         }
     }
 
@@ -90,8 +90,8 @@ import PeerCacheTestTraits
     @Test func updatePreservesExpiry() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
-            let key = try owned(by: peers[0], caches[0].core), hashed = caches[0].core.key(key.keyBytes)
-            func end() -> Tick? { hashed.withView { caches[0].core.heldInfo($0)?.expiry } }
+            let key = try owned(by: peers[0], caches[0].untyped), hashed = caches[0].untyped.key(key.keyBytes)
+            func end() -> Tick? { hashed.withView { caches[0].untyped.storedInfo($0)?.expiry } }
             try await caches[1].update(key) { $0 = 0 }
             let first = try #require(end())
             for step in 0..<1_000 { try await caches[step % 2].update(key) { $0? += 1 } }
@@ -109,8 +109,8 @@ import PeerCacheTestTraits
     @Test func touchSetsNewExpiry() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
-            let key = try owned(by: peers[0], caches[0].core), hashed = caches[0].core.key(key.keyBytes)
-            func held() -> EntryInfo? { hashed.withView { caches[0].core.heldInfo($0) } }
+            let key = try owned(by: peers[0], caches[0].untyped), hashed = caches[0].untyped.key(key.keyBytes)
+            func held() -> EntryInfo? { hashed.withView { caches[0].untyped.storedInfo($0) } }
             for cache in caches {
                 #expect(try await cache.touch(key) == nil)
                 try await cache.set(key, 5)
@@ -148,7 +148,7 @@ import PeerCacheTestTraits
             for _ in 0..<2 {
                 let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
                 _ = counters([third])
-                try await gracefully(third) {
+                try await withGracefulShutdown(third) {
                     try await eventually("three members are ready", seconds: 50) {
                         (peers + [third]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                     }
@@ -171,12 +171,12 @@ import PeerCacheTestTraits
     /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys. The owner answers the read of an update with
     /// `look` and its write with `change`. If `change` is `nil`, it does not answer the write.
     private func withOwner(
-        look: ResponseStatus = .absent, change: ResponseStatus? = nil,
+        readStatus: ResponseStatus = .absent, writeStatus: ResponseStatus? = nil,
         _ body: (Cache<Int, Int>, ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
         let configuration = testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(300)) }
-        try await runAlone(configuration) { peer in
-            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .look ? look : $0 == .change ? change : nil }) {
+        try await withRunningPeer(configuration) { peer in
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .look ? readStatus : $0 == .change ? writeStatus : nil }) {
                 owner, connection in
                 try await body(counters([peer], .init(copies: 1, nearFor: .zero))[0], owner, connection)
             }
@@ -196,16 +196,16 @@ import PeerCacheTestTraits
     }
 
     @Test func responseStatusMapsToErrorCode() async throws {
-        try await withOwner(change: .overtaken) { cache, owner, _ in
+        try await withOwner(writeStatus: .overtaken) { cache, owner, _ in
             try await expectError(.overloaded) { try await cache.update(1) { $0 = 1 } }
             #expect(owner.count(of: .change) > 1)
         }
-        try await withOwner(change: .timedOut) { cache, owner, _ in
+        try await withOwner(writeStatus: .timedOut) { cache, owner, _ in
             try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
             #expect(owner.count(of: .change) == 1)
         }
         // A peer that runs an older version responds with this status.
-        try await withOwner(look: .unsupported) { cache, owner, _ in
+        try await withOwner(readStatus: .unsupported) { cache, owner, _ in
             try await expectError(.incompatibleCache) { try await cache.update(1) { $0 = 1 } }
             try await expectError(.incompatibleCache) { try await cache.touch(1) }
             #expect(owner.count(of: .change) == 0)

@@ -9,27 +9,28 @@ import PeerCacheTestTraits
 
 /// Tests replicas that have no connection to the owner, which may still be alive and accepting writes from other peers.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct CutLinkTests {
-    private let ghost = PeerID(high: 1, low: 1)
+    private let nonexistentPeer = PeerID(high: 1, low: 1)
 
     /// Runs `body` with two replicas of a key, whose placement names a nonexistent third peer as the owner.
-    private func withGhost(
+    private func withDisconnectedOwner(
         loader: (@Sendable (Int) async throws -> String?)? = nil,
         _ body: ([Cache<Int, String>], Int, _ publishPlacement: () -> Void) async throws -> Void
     ) async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(copies: 3, nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader) }
-            let members = (peers.map(\.cluster.me) + [ghost]).map { PlacementMember(id: $0) }
+            let members = (peers.map(\.cluster.me) + [nonexistentPeer]).map { PlacementMember(id: $0) }
             let placement = try Placement.build(members: members, digest: 0x6057, ranks: CacheOptions.copiesMax)
-            let key = try #require((0..<1_000).first { placement.owner(of: Slot(hash: caches[0].core.hash($0.keyBytes))) == ghost })
+            let key = try #require(
+                (0..<1_000).first { placement.owner(of: Slot(hash: caches[0].untyped.hash($0.keyBytes))) == nonexistentPeer })
             try await caches[0].set(key, "v")
             try await eventually("both replicas have the value") { caches.allSatisfy { $0.peek(key) == "v" } }
-            let ids = peers.map(\.cluster.me) + [ghost]
+            let ids = peers.map(\.cluster.me) + [nonexistentPeer]
             /// Publishes the test's placement on each peer that has another one. A slow peer can be suspected briefly, which changes the
             /// member list.
             let publishPlacement = {
                 for peer in peers where peer.cluster.table.routing.digest != placement.digest {
-                    peer.cluster.directory.follow(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
+                    peer.cluster.directory.updateMembers(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
                     peer.cluster.table.publish(Routing(placement: placement, me: peer.cluster.me, view: peer.cluster.table.routing.view))
                 }
             }
@@ -40,7 +41,7 @@ import PeerCacheTestTraits
 
     /// At first the owner may be dead with no successor yet, so replicas serve reads to avoid misses. Later it is more likely to be alive.
     @Test func replicasServeReadsBrieflyAfterLosingOwner() async throws {
-        try await withGhost { caches, key, publishPlacement in
+        try await withDisconnectedOwner { caches, key, publishPlacement in
             for cache in caches { try await cache.expect(key, "v") }
             // Eventually neither the local replica nor the remote one serves the read.
             for cache in caches {
@@ -54,7 +55,7 @@ import PeerCacheTestTraits
     }
 
     @Test func valueIsLoadedOnceReplicasStopServing() async throws {
-        try await withGhost(loader: { _ in "loaded" }) { caches, key, publishPlacement in
+        try await withDisconnectedOwner(loader: { _ in "loaded" }) { caches, key, publishPlacement in
             try await eventually("the value is loaded") {
                 publishPlacement()
                 return try await caches[0].get(key) == "loaded"
@@ -64,12 +65,12 @@ import PeerCacheTestTraits
 
     @Test func directoryRecordsWhenPeerWasLost() {
         let directory = ConnectionDirectory()
-        #expect(directory.lostSince(ghost) == nil, "the peer is not a member")
+        #expect(directory.lostSince(nonexistentPeer) == nil, "the peer is not a member")
         for now: Int64 in [5, 9] {
-            directory.follow([ghost], nowNanoseconds: now)
-            #expect(directory.lostSince(ghost) == 5)
+            directory.updateMembers([nonexistentPeer], nowNanoseconds: now)
+            #expect(directory.lostSince(nonexistentPeer) == 5)
         }
-        directory.follow([], nowNanoseconds: 10)
-        #expect(directory.lostSince(ghost) == nil)
+        directory.updateMembers([], nowNanoseconds: 10)
+        #expect(directory.lostSince(nonexistentPeer) == nil)
     }
 }

@@ -19,16 +19,16 @@ import PeerCacheTestTraits
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
-            let keys = (0..<1_000).filter { routing.isOwned(rows.core.hash($0.keyBytes)) }, key = keys[0]
-            lone.cutOff(from: others.compactMap(\.address))
-            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            let keys = (0..<1_000).filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }, key = keys[0]
+            lone.partition(from: others.compactMap(\.address))
+            for peer in others { peer.partition(from: [lone.address].compactMap(\.self)) }
             try await eventually("the successor has acknowledged a write", seconds: 90) {
                 (try? await Self.rows(others[0]).set(key, "successor")) != nil
             }
 
-            let otherKey = rows.core.key(keys[1].keyBytes)
+            let otherKey = rows.untyped.key(keys[1].keyBytes)
             let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 1_000_000_000)
-            #expect(await OwnerLocks(cache: rows.core).lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
+            #expect(await OwnerLocks(cache: rows.untyped).lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
             async let write = expectError(.peerUnreachable) { try await rows.set(key, "former owner") }
             async let update = expectError(.peerUnreachable) { try await rows.update(key) { $0 = "former owner" } }
             _ = try await (write, update)
@@ -40,7 +40,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [0, 1]) func lockedWriteKeepsItsLockWhileARenewalIsLate(caller: Int) async throws {
         try await withTestCluster(5, prepare: { _ = Self.rows($0) }) { cluster in
-            let owner = cluster.peers[0], cache = Self.rows(cluster.peers[caller]).core, routing = owner.cluster.table.routing
+            let owner = cluster.peers[0], cache = Self.rows(cluster.peers[caller]).untyped, routing = owner.cluster.table.routing
             let number = try #require((0..<1_000).first { routing.isOwned(cache.hash($0.keyBytes)) })
             try await Self.rows(owner).set(number, "old")
             let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
             let generation = owner.engine.replicator.lease.generation
             async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
             try await ClusterClock.sleep(for: .milliseconds(100))
-            #expect(Self.rows(owner).core.guardStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
+            #expect(Self.rows(owner).untyped.guardStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
             try await withThrowingTaskGroup { group in
                 for peer in cluster.peers[2...] { group.addTask { try await cluster.resume(peer) } }
                 try await group.waitForAll()
@@ -66,12 +66,12 @@ import PeerCacheTestTraits
     @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
-            let keys = Array((0...).lazy.filter { routing.isOwned(rows.core.hash($0.keyBytes)) }.prefix(3))
+            let keys = Array((0...).lazy.filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }.prefix(3))
             for key in keys { try await rows.set(key, "old") }
             try await eventually("the replicas have the values") { lone.snapshot().journalEntries == 0 }
 
-            lone.cutOff(from: others.compactMap(\.address))
-            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            lone.partition(from: others.compactMap(\.address))
+            for peer in others { peer.partition(from: [lone.address].compactMap(\.self)) }
             try await eventually("the connections are closed") {
                 others.allSatisfy { lone.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
@@ -104,18 +104,20 @@ import PeerCacheTestTraits
             let keys = try caches(owner).map { cache in
                 try #require(
                     (0..<10_000).first {
-                        owner.cluster.table.routing.holders(cache.core.hash($0.keyBytes), copies: 2) == minority.map(\.cluster.me)
+                        owner.cluster.table.routing.replicas(cache.untyped.hash($0.keyBytes), copies: 2) == minority.map(\.cluster.me)
                     })
             }
             for (cache, key) in zip(caches(owner), keys) {
                 try await cache.set(key, "old")
                 try await eventually("the majority has a copy") {
-                    majority.contains { caches($0).contains { $0.name == cache.name && $0.core.held($0.core.key(key.keyBytes)) != nil } }
+                    majority.contains {
+                        caches($0).contains { $0.name == cache.name && $0.untyped.storedValue($0.untyped.key(key.keyBytes)) != nil }
+                    }
                 }
             }
 
-            for peer in minority { peer.cutOff(from: majority.compactMap(\.address)) }
-            for peer in majority { peer.cutOff(from: minority.compactMap(\.address)) }
+            for peer in minority { peer.partition(from: majority.compactMap(\.address)) }
+            for peer in majority { peer.partition(from: minority.compactMap(\.address)) }
             try await eventually("the connections are closed") {
                 majority.allSatisfy { owner.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
@@ -139,13 +141,13 @@ import PeerCacheTestTraits
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]
-            let core = caller.engine, cache = Self.rows(caller).core
+            let core = caller.engine, cache = Self.rows(caller).untyped
             let number = try #require((0..<1_000).first { core.cluster.table.routing.owner(cache.hash($0.keyBytes)) == owner.cluster.me })
-            caller.cutOff(from: others.compactMap(\.address))
-            for peer in others { peer.cutOff(from: [caller.address].compactMap(\.self)) }
+            caller.partition(from: others.compactMap(\.address))
+            for peer in others { peer.partition(from: [caller.address].compactMap(\.self)) }
             try await eventually("the caller's lease has lapsed") { !core.replicator.lease.isHeld }
 
-            core.pendingRemovals.remember(.older(HeldKey(cache.key(number.keyBytes), of: cache), than: core.cluster.mint(above: .zero)))
+            core.pendingRemovals.enqueue(.older(OwnedKey(cache.key(number.keyBytes), of: cache), than: core.cluster.mint(above: .zero)))
             #expect(await !core.pendingRemovals.drain(within: .seconds(1)))
             try await cluster.heal()
             try await eventually("the replay is confirmed") { core.pendingRemovals.isIdle }

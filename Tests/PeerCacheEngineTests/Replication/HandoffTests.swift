@@ -28,13 +28,13 @@ import PeerCacheTestTraits
     }
 
     /// Adds a peer to the cluster, runs `body`, and then stops the peer gracefully.
-    private func withOneMore(
+    private func withAdditionalPeer(
         _ seed: CachePeer, _ loads: Loads, copies: Int = 2, configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
         _ body: (CachePeer, Cache<Int, String>) async throws -> Void
     ) async throws {
         let peer = try CachePeer(configuration: testConfiguration(seeds: [try #require(seed.address)], configure))
         let cache = cache(peer, loads, copies: copies)
-        try await gracefully(peer) { try await body(peer, cache) }
+        try await withGracefulShutdown(peer) { try await body(peer, cache) }
     }
 
     private func fill(_ cache: Cache<Int, String>) async throws {
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
             try await eventually("every key has three replicas") { entries(peers) == [keys, keys, keys] }
             let fourth = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]) { $0.minimumPeers = 2 })
             _ = add(to: fourth)
-            try await gracefully(fourth) {
+            try await withGracefulShutdown(fourth) {
                 let all = peers + [fourth]
                 try await eventually("four members are ready") {
                     all.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 4 }
@@ -91,13 +91,15 @@ import PeerCacheTestTraits
             func raiseFloors(_ peers: [CachePeer]) {
                 for peer in peers {
                     let stamp = peer.cluster.mint(above: .zero)
-                    for slot in Slot.all { for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseFloor(of: bucket, to: stamp) } }
+                    for slot in Slot.all {
+                        for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseWatermark(of: bucket, to: stamp) }
+                    }
                 }
             }
             let fourth = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let newest = self.cache(fourth, loads, copies: 1)
             _ = self.cache(fourth, loads, copies: 3, name: "many")
-            try await gracefully(fourth) {
+            try await withGracefulShutdown(fourth) {
                 let all = peers + [fourth]
                 try await eventually("four members are ready") {
                     all.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 4 && $0.snapshot().slotsOwed == 0 }
@@ -119,7 +121,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads, copies: copies) }
             try await fill(caches[0])
-            try await withOneMore(peers[0], loads, copies: copies) { third, cache in
+            try await withAdditionalPeer(peers[0], loads, copies: copies) { third, cache in
                 try await eventually("three members are ready") {
                     third.readiness.isReady && third.snapshot().memberCount == 3 && peers[0].snapshot().memberCount == 3
                 }
@@ -134,7 +136,7 @@ import PeerCacheTestTraits
         let loads = Loads()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads, copies: copies) }
-            try await withOneMore(peers[0], loads, copies: copies, configure: { $0.leaveGrace = grace }) { third, cache in
+            try await withAdditionalPeer(peers[0], loads, copies: copies, configure: { $0.leaveGrace = grace }) { third, cache in
                 try await eventually("three members are ready") {
                     ([third] + peers).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                 }
@@ -152,7 +154,7 @@ import PeerCacheTestTraits
             let caches = peers.map { cache($0, loads) }
             try await fill(caches[0])
             // The transfer is slow enough that most entries have not arrived when they are read.
-            try await withOneMore(peers[0], loads, configure: { $0.transferRate = .bytes(64 << 10) }) { third, cache in
+            try await withAdditionalPeer(peers[0], loads, configure: { $0.transferRate = .bytes(64 << 10) }) { third, cache in
                 try await eventually("three members") { ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 } }
                 for key in stride(from: 0, to: Self.keys, by: 3) { try await cache.expect(key, "set \(key)") }
                 #expect(loads.value == 0)
@@ -167,12 +169,12 @@ import PeerCacheTestTraits
         // The transfer is slow enough that most of the second peer's entries are still on the first when they are read.
         let slowly: @Sendable (inout CachePeerConfiguration) -> Void = { $0.transferRate = .bytes(64 << 10) }
         try await withCluster(of: 1, configure: slowly) { peers in
-            let first = peers[0], caches = (cache(first, loads, copies: copies), silent: silentCache(first, copies: copies))
+            let first = peers[0], caches = (cache(first, loads, copies: copies), silent: cacheWithoutLoader(first, copies: copies))
             try await fill(caches.0)
             try await fill(caches.silent)
             let second = try CachePeer(configuration: testConfiguration(seeds: [try #require(first.address)], slowly))
-            let others = (cache(second, loads, copies: copies), silent: silentCache(second, copies: copies))
-            try await gracefully(second) {
+            let others = (cache(second, loads, copies: copies), silent: cacheWithoutLoader(second, copies: copies))
+            try await withGracefulShutdown(second) {
                 try await eventually("two members") { [first, second].allSatisfy { $0.snapshot().memberCount == 2 } }
                 #expect(second.snapshot().slotsUnsettled > 0, "the test needs a transfer in progress")
                 for key in stride(from: 0, to: Self.keys, by: 3) {
@@ -183,7 +185,7 @@ import PeerCacheTestTraits
         }
     }
 
-    private func silentCache(_ peer: CachePeer, copies: Int) -> Cache<Int, String> {
+    private func cacheWithoutLoader(_ peer: CachePeer, copies: Int) -> Cache<Int, String> {
         peer.cache("silent", key: Int.self, value: String.self, options: .init(copies: copies, nearFor: .zero))
     }
 
@@ -201,11 +203,11 @@ import PeerCacheTestTraits
             }
             var unknown = 0
             for key in 0..<50 {
-                let bytes = key.keyBytes, core = caches[0].core, hash = core.hash(bytes)
+                let bytes = key.keyBytes, core = caches[0].untyped, hash = core.hash(bytes)
                 let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
                 // Before the cache was registered, the peers held slots for two replicas.
                 try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
-                    switch await core.fetch(core.key(bytes), from: peers[1].cluster.me, patience: .init(.seconds(5))) {
+                    switch await core.fetch(core.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
                     case .unknown: !isOwnedByOther
                     case .absent: isOwnedByOther
                     case .held, .refused: false
@@ -235,7 +237,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads) }
             try await fill(caches[0])
-            try await withOneMore(peers[0], loads, configure: { $0.transferRate = .bytes(256 << 10) }) { third, cache in
+            try await withAdditionalPeer(peers[0], loads, configure: { $0.transferRate = .bytes(256 << 10) }) { third, cache in
                 try await eventually("three members") { ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 } }
                 for key in 0..<100 { try await cache.remove(key) }
                 try await eventually("the new peer is ready") { third.readiness.isReady }
@@ -254,7 +256,7 @@ import PeerCacheTestTraits
             try await fill(caches[0])
             try await eventually("both peers store all keys") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
             // Write directly to the owner's store, so that the replica misses these writes.
-            let core = peers[0].engine, untyped = caches[0].core, pulled = peers[1].cluster.counters.value(.bytesPulled)
+            let core = peers[0].engine, untyped = caches[0].untyped, pulled = peers[1].cluster.counters.value(.bytesPulled)
             var changed: [Int] = []
             for key in 0..<Self.keys where changed.count < 50 {
                 let bytes = key.keyBytes, hash = untyped.hash(bytes)
@@ -267,7 +269,7 @@ import PeerCacheTestTraits
             }
             try await eventually("the replica has fetched the missed writes") {
                 changed.enumerated().allSatisfy { position, key in
-                    let held = caches[1].core.held(caches[1].core.key(key.keyBytes))
+                    let held = caches[1].untyped.storedValue(caches[1].untyped.key(key.keyBytes))
                     return position.isMultiple(of: 2) ? held == nil : held?.bytes == .init(string: "new \(key)")
                 }
             }
@@ -286,7 +288,7 @@ import PeerCacheTestTraits
             try await fill(twos[1])
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let (one, two) = (cache(third, loads, copies: 1, name: "one"), cache(third, loads, copies: 2, name: "two"))
-            try await gracefully(third) {
+            try await withGracefulShutdown(third) {
                 try await eventually("three members are ready") {
                     ([third] + peers).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                 }
@@ -306,7 +308,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let cache = cache(peers[0], loads, copies: 1)
             for key in 0..<20 { try await cache.set(key, long + "\(key)") }
-            try await withOneMore(peers[0], loads, copies: 1) { second, copy in
+            try await withAdditionalPeer(peers[0], loads, copies: 1) { second, copy in
                 try await eventually("the second peer has joined and is ready") {
                     second.readiness.isReady && second.snapshot().memberCount == 2
                 }

@@ -38,7 +38,7 @@ import PeerCacheTestTraits
 
     /// Returns keys of the expiring cache that share a bucket, and therefore an eviction watermark, with a session.
     private func collidingKeys(at peer: CachePeer) -> [Int] {
-        let sessions = Self.sessions(peer).core, expiring = Self.expiring(peer).core
+        let sessions = Self.sessions(peer).untyped, expiring = Self.expiring(peer).untyped
         let buckets = Set(Self.sessionKeys.map { BucketIndex(hash: sessions.hash($0.keyBytes)) })
         return Array((0...).lazy.filter { buckets.contains(BucketIndex(hash: expiring.hash($0.keyBytes))) }.prefix(100))
     }
@@ -72,8 +72,8 @@ import PeerCacheTestTraits
             let first = cluster.peers[0], keys = collidingKeys(at: first)
             try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
             try await writeAndExpire(keys, in: cluster)
-            let bucket = BucketIndex(hash: Self.expiring(first).core.hash(keys[0].keyBytes))
-            try #require(first.engine.store.floor(of: bucket) > .zero, "the expiry has raised the watermark")
+            let bucket = BucketIndex(hash: Self.expiring(first).untyped.hash(keys[0].keyBytes))
+            try #require(first.engine.store.watermark(of: bucket) > .zero, "the expiry has raised the watermark")
 
             try await cluster.join()
             try await expectAllSessions(in: cluster)
@@ -126,7 +126,7 @@ import PeerCacheTestTraits
         } prepare: {
             _ = Self.sessions($0)
         } _: { cluster in
-            let (owner, other) = (cluster.peers[0], cluster.peers[1]), cache = Self.sessions(owner).core,
+            let (owner, other) = (cluster.peers[0], cluster.peers[1]), cache = Self.sessions(owner).untyped,
                 routing = owner.cluster.table.routing
             let candidates = Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(100))
             try await Self.sessions(other).setMany(Self.entries(candidates, 0))
@@ -192,7 +192,7 @@ import PeerCacheTestTraits
         let discovery = LateDiscovery(fails: discoveryFails)
         let peer = try CachePeer(configuration: testConfiguration { ($0.discovery, $0.requestTimeout) = (.custom(discovery), .seconds(1)) })
         prepare(peer)
-        try await gracefully(peer) {
+        try await withGracefulShutdown(peer) {
             try await eventually("the new peer has started") { discoveryFails ? peer.address != nil : peer.readiness.isReady }
             try await body(peer) {
                 discovery.addresses.withLock { $0 = cluster.compactMap(\.address) }

@@ -11,17 +11,17 @@ import PeerCacheTestTraits
     private final class Outcome: Sendable {
         private let state = Mutex((writes: 0, errors: [String](), isOver: false))
 
-        var isOver: Bool { state.withLock { $0.isOver } }
+        var isDone: Bool { state.withLock { $0.isOver } }
         var writes: Int { state.withLock { $0.writes } }
         var errors: [String] { state.withLock { $0.errors } }
 
         func end() { state.withLock { $0.isOver = true } }
 
-        /// - Parameter isRepeatable: If `false`, `.indeterminate` is not a failure, because a write that was in flight cannot be retried
+        /// - Parameter isIdempotent: If `false`, `.indeterminate` is not a failure, because a write that was in flight cannot be retried
         ///   safely.
-        func note(isRepeatable: Bool = true, _ write: () async throws -> Void) async {
+        func record(isIdempotent: Bool = true, _ write: () async throws -> Void) async {
             var text: String?
-            do { try await write() } catch let error as PeerCacheError where !isRepeatable && error.code == .indeterminate {} catch {
+            do { try await write() } catch let error as PeerCacheError where !isIdempotent && error.code == .indeterminate {} catch {
                 text = "\(error)"
             }
             state.withLock { state in
@@ -40,12 +40,12 @@ import PeerCacheTestTraits
                     group.addTask {
                         let cache = caches[writer % 2]
                         var key = writer
-                        while !outcome.isOver {
+                        while !outcome.isDone {
                             key = (key &* 1_103_515_245 &+ 12_345) & 0xFFFF
-                            await outcome.note { try await cache.set(key, writer) }
-                            await outcome.note(isRepeatable: false) { try await cache.update(key) { $0 = ($0 ?? 0) + 1 } }
-                            await outcome.note(isRepeatable: false) { _ = try await cache.touch(key) }
-                            await outcome.note { try await cache.remove(key) }
+                            await outcome.record { try await cache.set(key, writer) }
+                            await outcome.record(isIdempotent: false) { try await cache.update(key) { $0 = ($0 ?? 0) + 1 } }
+                            await outcome.record(isIdempotent: false) { _ = try await cache.touch(key) }
+                            await outcome.record { try await cache.remove(key) }
                         }
                     }
                 }

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
     @Test(arguments: [false, true]) func writeIsNotSentToAnUnresponsiveOwner(isBatch: Bool) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         defer { group.shutdownGracefully { _ in } }
-        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }

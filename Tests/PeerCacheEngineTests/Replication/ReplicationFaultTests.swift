@@ -23,7 +23,7 @@ import PeerCacheTestTraits
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> { peer.cache("rows", key: Int.self, value: String.self) }
 
     private func keys(_ count: Int, ownedBy peer: CachePeer) -> [Int] {
-        let cache = Self.sessions(peer).core, routing = peer.cluster.table.routing
+        let cache = Self.sessions(peer).untyped, routing = peer.cluster.table.routing
         return Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(count))
     }
 
@@ -48,14 +48,14 @@ import PeerCacheTestTraits
     private func raiseWatermarks(at peer: CachePeer) {
         let stamp = peer.cluster.mint(above: .zero)
         for slot in Slot.all {
-            for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseFloor(of: bucket, to: stamp) { _ in .zero } }
+            for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseWatermark(of: bucket, to: stamp) { _ in .zero } }
         }
     }
 
     private func start(_ configuration: CachePeerConfiguration, _ body: (CachePeer) async throws -> Void) async throws {
         let peer = try CachePeer(configuration: configuration)
         _ = (Self.sessions(peer), Self.rows(peer))
-        try await gracefully(peer) { try await body(peer) }
+        try await withGracefulShutdown(peer) { try await body(peer) }
     }
 
     private func waitUntilSettled(_ peers: [CachePeer]) async throws {
@@ -106,18 +106,18 @@ import PeerCacheTestTraits
     }
 
     @Test func newOwnerServesNothingWhilePreviousOwnerIsUnresponsive() async throws {
-        try await runAlone(testConfiguration { $0.requestTimeout = .seconds(1) }) { peer in
+        try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(1) }) { peer in
             let cache = Self.sessions(peer)
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .claim ? nil : .ok }) { _, _ in
                 try await eventually("both peers are in the placement") { peer.cluster.table.routing.placement.members.count == 2 }
                 // The other member may have owned any slot while this peer was declared dead.
-                peer.engine.updater.returned()
+                peer.engine.updater.rejoinedAfterDeclaredDead()
                 let key = keys(1, ownedBy: peer)[0]
                 async let read = expectError(.peerUnreachable) { _ = try await cache.get(key) }
                 async let write = expectError(.peerUnreachable) { try await cache.set(key, 1) }
                 try await expectError(.peerUnreachable) { try await increment(key, at: peer) }
                 _ = try await (read, write)
-                #expect(cache.core.held(cache.core.key(key.keyBytes)) == nil)
+                #expect(cache.untyped.storedValue(cache.untyped.key(key.keyBytes)) == nil)
             }
         }
     }
@@ -155,18 +155,18 @@ import PeerCacheTestTraits
             }
         }
         let discovery = SlowDiscovery(), started = ClusterClock.monotonicNanoseconds
-        try await runAlone(testConfiguration { $0.discovery = .custom(discovery) }) { first in
+        try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { first in
             let seeds = [first.address].compactMap(\.self)
             try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
-                try await eventually("the second peer serves") { second.cluster.life.speaksAsOwner }
+                try await eventually("the second peer serves") { second.cluster.life.hasJoined }
                 try await eventually("both peers are in the placement") { first.cluster.table.routing.placement.members.count == 2 }
                 try await ClusterClock.sleep(for: .milliseconds(200))
                 // On a busy machine the search may have reached its time limit.
                 #expect(
-                    !first.cluster.life.speaksAsOwner
+                    !first.cluster.life.hasJoined
                         || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchMax)
                 discovery.answer.withLock { $0 = seeds }
-                try await eventually("the first peer serves") { first.cluster.life.speaksAsOwner }
+                try await eventually("the first peer serves") { first.cluster.life.hasJoined }
             }
         }
     }
@@ -209,8 +209,8 @@ import PeerCacheTestTraits
             let lone = cluster.peers[0], others = Array(cluster.peers[1...]), key = keys(1, ownedBy: lone)[0]
             try await set([key], to: 5, at: others[0])
             try await loading(others[0]).expect(0, 1)
-            lone.cutOff(from: others.compactMap(\.address))
-            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            lone.partition(from: others.compactMap(\.address))
+            for peer in others { peer.partition(from: [lone.address].compactMap(\.self)) }
             try await eventually("each side has declared the other dead", seconds: 90) { lone.membersPresent.ids.count == 1 }
             try await waitUntilSettled(others)
             #expect(try await increment(key, at: others[0]) == 6)
@@ -235,12 +235,12 @@ import PeerCacheTestTraits
             try await set(keys, to: 1, at: peers[1])
             // The next write reaches the last replica, and the owner crashes before it reaches the successor.
             for key in keys {
-                let third = peers[0].cluster.table.routing.holders(Self.sessions(peers[0]).core.hash(key.keyBytes), copies: 3)[2]
-                let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).core, hashed = cache.key(key.keyBytes)
-                try await eventually("the replica has the first write") { cache.held(hashed) != nil }
-                var newer = try #require(cache.held(hashed))
+                let third = peers[0].cluster.table.routing.replicas(Self.sessions(peers[0]).untyped.hash(key.keyBytes), copies: 3)[2]
+                let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).untyped, hashed = cache.key(key.keyBytes)
+                try await eventually("the replica has the first write") { cache.storedValue(hashed) != nil }
+                var newer = try #require(cache.storedValue(hashed))
                 (newer.bytes, newer.stamp) = (ByteBuffer(string: "2"), peers[0].cluster.mint(above: newer.stamp))
-                #expect(cache.takeIn(newer, as: hashed))
+                #expect(cache.applyReplicated(newer, as: hashed))
             }
             try await cluster.kill(peers[0])
             #expect(try await values(keys, at: peers[1]) == [2])
@@ -251,7 +251,7 @@ import PeerCacheTestTraits
         try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
             let peers = cluster.peers, keys = keys(50, ownedBy: peers[0])
             try await set(keys, to: 1, at: peers[0])
-            for cache in peers[1...].map({ Self.sessions($0).core }) {
+            for cache in peers[1...].map({ Self.sessions($0).untyped }) {
                 for key in keys.map({ cache.key($0.keyBytes) }) {
                     try await eventually("the replica is evicted") {
                         key.withView { cache.store.drop(cache.id(key.hash), $0.bytes.bytes) }
@@ -267,7 +267,7 @@ import PeerCacheTestTraits
         func large(_ peer: CachePeer) -> Cache<Int, String> {
             peer.cache("large", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero, throwsIfUnreachable: true))
         }
-        try await runAlone(testConfiguration()) { owner in
+        try await withRunningPeer(testConfiguration()) { owner in
             let keys = 0..<24, value = String(repeating: "v", count: WireLimits.chunkBytes + 1)
             let seeds = [owner.address].compactMap(\.self)
             for key in keys { try await large(owner).set(key, value) }
@@ -278,17 +278,19 @@ import PeerCacheTestTraits
                 try await waitUntilSettled([owner, caller])
                 try await eventually("one connection is left") { owner.cluster.directory.connectionCount(to: caller.cluster.me) == 1 }
                 let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me)), room = 1 << 30
-                await withCheckedContinuation { taken in connection.whenRoom(for: room, answering: .max, isKept: false) { taken.resume() } }
+                await withCheckedContinuation { taken in
+                    connection.reserve(for: room, answering: .max, isRetainedByQueue: false) { taken.resume() }
+                }
                 try await withThrowingTaskGroup(of: String?.self) { group in
                     for key in keys { group.addTask { [cache = large(caller)] in try await cache.get(key) } }
                     try await eventually("the reads wait at the owner") { owner.snapshot().caches["large"]?.served ?? 0 >= keys.count }
                     let joiner = try CachePeer(configuration: testConfiguration { $0.discovery = .peers(seeds) })
                     _ = large(joiner)
-                    try await gracefully(joiner) {
+                    try await withGracefulShutdown(joiner) {
                         try await eventually("the owner has released keys") {
-                            keys.contains { large(owner).core.held(large(owner).core.key($0.keyBytes)) == nil }
+                            keys.contains { large(owner).untyped.storedValue(large(owner).untyped.key($0.keyBytes)) == nil }
                         }
-                        connection.giveBack(room: room)
+                        connection.releaseReservation(room: room)
                         var hits = 0
                         for try await found in group where found == value { hits += 1 }
                         #expect(hits == keys.count)
@@ -299,7 +301,7 @@ import PeerCacheTestTraits
     }
 
     @Test func leaseIsRenewedWhileTheRequestTableIsFull() async throws {
-        try await runAlone(testConfiguration { $0.limits.requestsPerPeerMax = 16 }) { peer in
+        try await withRunningPeer(testConfiguration { $0.limits.requestsPerPeerMax = 16 }) { peer in
             try await ScriptedPeer.join(peer, weight: 1) { other, _ in
                 try await eventually("a renewal arrives") { other.renewalCount > 0 }
                 let connection = try #require(peer.cluster.directory.connection(to: other.id)), isFull = Lock(false)
@@ -325,11 +327,13 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
             try await waitUntilSettled(peers)
-            let ownersRouting = peers[0].cluster.table.routing, other = caches[1].core
+            let ownersRouting = peers[0].cluster.table.routing, other = caches[1].untyped
             let key = try #require((0..<100).first { ownersRouting.isOwned(other.hash($0.keyBytes)) })
             try await caches[0].set(key, "v")
-            if case .absent = await other.joinLoad(other.key(key.keyBytes), offers: false) { Issue.record("The key was reported missing.") }
-            let answer: KeyOwner.Answer<Found> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
+            if case .absent = await other.joinLoad(other.key(key.keyBytes), callerCanLoad: false) {
+                Issue.record("The key was reported missing.")
+            }
+            let answer: KeyOwner.Answer<FoundValue> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
             if case .absent = answer { Issue.record("An outdated routing table was trusted.") }
         }
     }

@@ -15,14 +15,14 @@ final class Conversation: ChannelInboundHandler {
         case closed
         /// The last request was answered.
         case answered(ResponseStatus)
-        /// The peer neither answered nor closed the connection within `patience`.
+        /// The peer neither answered nor closed the connection within `responseTimeout`.
         case hung
         /// The handshake was not answered as expected.
         case refused
     }
 
     /// The timeout for a conversation, which is far longer than a healthy peer needs.
-    static let patience = TimeAmount.seconds(30)
+    static let responseTimeout = TimeAmount.seconds(30)
 
     private var handshake: DialerHandshake
     private let script: [UInt8]
@@ -32,7 +32,7 @@ final class Conversation: ChannelInboundHandler {
     private var received = ByteBuffer()
     private var splitter = FrameSplitter()
     private let decoder = WireDecoder()
-    private var isShaken = false
+    private var isHandshakeComplete = false
 
     private init(_ handshake: DialerHandshake, script: [UInt8], endsConnection: Bool, lastID: UInt64, _ outcome: EventLoopPromise<Outcome>)
     {
@@ -70,7 +70,7 @@ final class Conversation: ChannelInboundHandler {
             outcome.succeed(.refused)
             throw error
         }
-        let timeout = loop.scheduleTask(in: patience) { outcome.succeed(.hung) }
+        let timeout = loop.scheduleTask(in: responseTimeout) { outcome.succeed(.hung) }
         let result = try await outcome.futureResult.get()
         timeout.cancel()
         channel.close(promise: nil)
@@ -81,12 +81,12 @@ final class Conversation: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
-        if !isShaken {
+        if !isHandshakeComplete {
             received.writeBuffer(&bytes)
             guard let answer = received.readBytes(length: HandshakeSize.answer) else { return }
             do throws(HandshakeError) {
                 let (finish, _) = try handshake.handle(answer: answer)
-                isShaken = true
+                isHandshakeComplete = true
                 let isWritten = context.eventLoop.makePromise(of: Void.self)
                 context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: finish + script)), promise: isWritten)
                 if endsConnection {
@@ -99,10 +99,10 @@ final class Conversation: ChannelInboundHandler {
             bytes = received
         }
         splitter.push(bytes)
-        while let frame = (try? splitter.next()) ?? nil { look(at: frame) }
+        while let frame = (try? splitter.next()) ?? nil { inspect(at: frame) }
     }
 
-    private func look(at frame: ByteBuffer) {
+    private func inspect(at frame: ByteBuffer) {
         frame.withUnsafeReadableBytes { bytes in
             try? decoder.decode(bytes) { message in
                 if case .response(let response) = message, response.id == lastID { outcome.succeed(.answered(response.status)) }

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let peer = peers[0]
             try await ScriptedPeer.join(peers[0], weight: 0) { _, connection in
-                let madeProgress = await whileTheMachinesAreBusy(peer) { done in
+                let madeProgress = await whileStateMachinesAreLocked(peer) { done in
                     send(kind, peer, over: connection) { _ in }
                     send(.readClock, peer, over: connection) { if case .success = $0 { done() } }
                 }
@@ -31,7 +31,7 @@ import PeerCacheTestTraits
     /// Event loops apply and replicate writes, so they also record the writes that a replica has missed.
     @Test func recordingMissedWriteDoesNotBlockOnStateMachines() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let madeProgress = await whileTheMachinesAreBusy(peer) { done in
+        let madeProgress = await whileStateMachinesAreLocked(peer) { done in
             Thread.detachNewThread {
                 peer.engine.replicator.missed(0, by: PeerID(high: 1, low: 1))
                 done()
@@ -45,8 +45,8 @@ import PeerCacheTestTraits
             let peer = peers[0]
             try await ScriptedPeer.join(peer, weight: 0) { _, connection in
                 // A placement change does wait for the voters.
-                try await eventually("the peer is placed") { peer.cluster.table.routing.present.count == 1 }
-                let madeProgress = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
+                try await eventually("the peer is placed") { peer.cluster.table.routing.reachableMembers.count == 1 }
+                let madeProgress = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
                     // If each of these blocked a thread of the cooperative pool, none would be left for the report.
                     for _ in 0..<200 { send(.seal, peer, over: connection) { _ in } }
                     send(.claim, peer, over: connection) { answer in
@@ -62,7 +62,7 @@ import PeerCacheTestTraits
     @Test func sealRequestsAreRefusedWhenTheQueueIsFull() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
-        let isRefused = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
+        let isRefused = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
             // The first request may have left the queue to wait for the lock.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
                 peer.voters.answer(Seal(placement: 0, slots: SlotSet()), scheme, until: .max) { if $0 == nil { done() } }
@@ -72,7 +72,7 @@ import PeerCacheTestTraits
     }
 
     /// - Returns: Whether `body` called `done` while the locks of the state machines were held.
-    private func whileTheMachinesAreBusy(
+    private func whileStateMachinesAreLocked(
         _ peer: CachePeer, onlyVoters: Bool = false, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
     ) async -> Bool {
         await withCheckedContinuation { continuation in
@@ -97,10 +97,10 @@ import PeerCacheTestTraits
         let digest = peer.cluster.table.routing.digest, slots = SlotSet([slot])
         let value =
             switch kind {
-            case .claim: PageWriter.claim(slots)
-            case .seal: PageWriter.seal(Seal(placement: digest, slots: slots), scheme)
+            case .claim: PayloadEncoder.reportRequest(slots)
+            case .seal: PayloadEncoder.seal(Seal(placement: digest, slots: slots), scheme)
             case .compare:
-                PageWriter.compare([BucketSummary(index: BucketIndex(hash: 0), floor: .zero, digest: BucketDigest())])
+                PayloadEncoder.compare([BucketSummary(index: BucketIndex(hash: 0), watermark: .zero, digest: BucketDigest())])
             default: [UInt8]()
             }
         let now = ClusterClock.monotonicNanoseconds

@@ -43,9 +43,9 @@ struct HostileFrames {
                 batch.endsConnection = true
             } else {
                 let payload = payload(draw)
-                guard isHarmlessElsewhere(payload) else { continue }
+                guard usesOnlyTestAddresses(payload) else { continue }
                 batch.bytes += SampleFrame.framed(payload)
-                batch.endsConnection = ends(payload)
+                batch.endsConnection = closesConnection(payload)
             }
             batch.frameCount += 1
         }
@@ -109,7 +109,7 @@ struct HostileFrames {
 
     private mutating func index(in payload: [UInt8]) -> Int { Int(random.next() % UInt64(max(1, payload.count))) }
 
-    private func ends(_ payload: [UInt8]) -> Bool {
+    private func closesConnection(_ payload: [UInt8]) -> Bool {
         // A clock that is years ahead also ends the connection.
         if let clock = payload.withUnsafeBytes({ WireDecoder.clock(of: $0) }), clock >> 57 > 0 { return true }
         guard case .success(let messages) = SampleFrame.decode(payload, with: decoder) else { return true }
@@ -123,7 +123,7 @@ struct HostileFrames {
 
     /// Returns whether all members in the payload have addresses at the test's own ports. A mutated address could belong to another program
     /// or host, and the peer would dial it.
-    private func isHarmlessElsewhere(_ payload: [UInt8]) -> Bool {
+    private func usesOnlyTestAddresses(_ payload: [UInt8]) -> Bool {
         var isHarmless = true
         payload.withUnsafeBytes { bytes in
             // If decoding fails, still check the messages that were delivered before the failure.
@@ -145,7 +145,7 @@ extension GossipMessage {
     /// The member records in this message, which include the members' addresses.
     fileprivate var records: [MemberRecord] {
         switch self {
-        case .ping(_, _, let claims), .ack(_, _, let claims), .nack(_, let claims), .relay(_, _, let claims), .claims(_, let claims):
+        case .ping(_, _, let claims), .ack(_, _, let claims), .nack(_, let claims), .relay(_, _, let claims), .updates(_, let claims):
             claims.compactMap(\.record)
         case .sync(let members): members.map(\.record)
         case .accusation, .digest, .ranges, .summary, .fetch, .unreachable: []

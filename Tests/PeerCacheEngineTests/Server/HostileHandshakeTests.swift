@@ -49,7 +49,7 @@ import PeerCacheTestTraits
             var random = SeededRandom(seed: seed)
             let scripts = try (0..<Self.connections).map { try script($0, &random, hello: hello, cluster: "test") }
             try await withThrowingTaskGroup(of: [UInt8].self) { group in
-                for script in scripts { group.addTask { try await Stranger.run(with: Int(address.port), script) } }
+                for script in scripts { group.addTask { try await UnauthenticatedClient.run(with: Int(address.port), script) } }
                 // The members keep serving in the meantime.
                 for key in 0..<50 { for cache in caches { try await cache.expect(key, "row \(key)") } }
                 // Every connection is closed, and no client has received more than the response to a hello.
@@ -62,9 +62,9 @@ import PeerCacheTestTraits
 }
 
 /// A connection that sends some bytes and waits until the peer closes it.
-private final class Stranger: ChannelInboundHandler {
+private final class UnauthenticatedClient: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
-    private var heard: [UInt8] = []
+    private var received: [UInt8] = []
     private let ended: EventLoopPromise<[UInt8]>
 
     init(_ ended: EventLoopPromise<[UInt8]>) { self.ended = ended }
@@ -77,7 +77,7 @@ private final class Stranger: ChannelInboundHandler {
         do {
             channel = try await ClientBootstrap(group: loop)
                 .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(Stranger(ended)) }
+                    channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(UnauthenticatedClient(ended)) }
                 }
                 .connect(host: "127.0.0.1", port: port).get()
         } catch {
@@ -85,14 +85,14 @@ private final class Stranger: ChannelInboundHandler {
             throw error
         }
         let timeout = loop.scheduleTask(in: .seconds(60)) {
-            ended.fail(NotInTime(description: "an unauthenticated client is still connected"))
+            ended.fail(ConditionTimeoutError(description: "an unauthenticated client is still connected"))
         }
         channel.writeAndFlush(ByteBuffer(bytes: script), promise: nil)
         defer { timeout.cancel() }
         return try await ended.futureResult.get()
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) { heard += unwrapInboundIn(data).readableBytesView }
-    func channelInactive(context: ChannelHandlerContext) { ended.succeed(heard) }
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) { received += unwrapInboundIn(data).readableBytesView }
+    func channelInactive(context: ChannelHandlerContext) { ended.succeed(received) }
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 }

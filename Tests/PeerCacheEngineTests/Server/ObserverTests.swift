@@ -136,17 +136,17 @@ import PeerCacheTestTraits
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
             let victim = try #require(PeerID(peers[1].id))
             let record = MemberRecord(id: victim, address: ClosedPorts.first)
-            let dead = MemberClaim(Member(record, status: .dead, cause: .crashed, since: .max), withRecord: true)
+            let dead = MemberUpdate(Member(record, status: .dead, cause: .crashed, since: .max), withRecord: true)
             let forbidden: [OwnedMessage] =
                 [RequestKind.apply, .claim, .pull, .compare].map { .request(request($0, id: 1)) } + [
-                    .gossip(.accusation(Accusation(.vote, victim, incarnation: 1))), .gossip(.claims(placement: 0, [dead])),
-                    .gossip(.ping(sequence: 1, placement: 0, claims: [])), .gossip(.sync([])),
+                    .gossip(.accusation(Accusation(.vote, victim, incarnation: 1))), .gossip(.updates(placement: 0, [dead])),
+                    .gossip(.ping(sequence: 1, placement: 0, updates: [])), .gossip(.sync([])),
                 ]
             for message in forbidden {
-                #expect(try await ask([message, .request(request(.readClock, id: 9))], port: port) == .closed, "\(message)")
+                #expect(try await sendAsObserver([message, .request(request(.readClock, id: 9))], port: port) == .closed, "\(message)")
             }
             let allowed: [OwnedMessage] = [.gossip(.digest(TableDigest(low: 0, high: 0, cutoff: 0))), .gossip(.fetch([victim]))]
-            #expect(try await ask(allowed + [.request(request(.readClock, id: 9))], port: port) == .answered(.ok))
+            #expect(try await sendAsObserver(allowed + [.request(request(.readClock, id: 9))], port: port) == .answered(.ok))
             #expect(peers[0].snapshot().members.allSatisfy { $0.status == "alive" } && peers[0].snapshot().memberCount == 2)
         }
     }
@@ -157,7 +157,7 @@ import PeerCacheTestTraits
             let caches = peers.map(cache)
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
             let before = try #require(peers[0].cluster.directory.connection(to: peers[1].cluster.me))
-            let impostor = Task { try await ask([], as: peers[1].cluster.me, port: port) }
+            let impostor = Task { try await sendAsObserver([], as: peers[1].cluster.me, port: port) }
             try await eventually("the observer is connected") { peers[0].cluster.directory.observerCount == 1 }
             #expect(peers[0].cluster.directory.connection(to: peers[1].cluster.me) === before)
             #expect(peers[0].cluster.directory.all().count == 1)
@@ -174,7 +174,7 @@ import PeerCacheTestTraits
             try await run(first) {
                 try await eventually("the first observer is connected") { first.readiness.isReady }
                 let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
-                #expect(try await ask([.request(request(.readClock, id: 9))], port: port) == .closed)
+                #expect(try await sendAsObserver([.request(request(.readClock, id: 9))], port: port) == .closed)
             }
         }
     }
@@ -186,7 +186,7 @@ import PeerCacheTestTraits
     }
 
     /// Connects as an observer without encryption and sends `messages`.
-    private func ask(
+    private func sendAsObserver(
         _ messages: [OwnedMessage], as me: PeerID = PeerID(high: 0x0B5E, low: .random(in: 1...1_000_000)), port: Int
     ) async throws -> Conversation.Outcome {
         let handshake = try HandshakeConfiguration(cluster: "test", security: .insecure, me: me, role: .observer)

@@ -5,21 +5,25 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct InvalidationSequenceTests {
     @Test func gapIsDetectedByNextInvalidationOrResponse() {
         var sequence = InvalidationSequence()
-        #expect(sequence.expect(10) && sequence.received(11) && sequence.expect(11) && sequence.received(12))
-        #expect(!sequence.received(14) && sequence.received(15))
-        #expect(!sequence.expect(17) && sequence.expect(17) && sequence.received(18))
+        #expect(
+            sequence.recordResponse(10) && sequence.recordInvalidation(11) && sequence.recordResponse(11) && sequence.recordInvalidation(12)
+        )
+        #expect(!sequence.recordInvalidation(14) && sequence.recordInvalidation(15))
+        #expect(!sequence.recordResponse(17) && sequence.recordResponse(17) && sequence.recordInvalidation(18))
     }
 
     @Test func lateMessagesAreNotReportedAsGaps() {
         var sequence = InvalidationSequence()
-        #expect(sequence.received(5) && sequence.received(6))
-        #expect(sequence.received(4) && sequence.expect(5) && sequence.received(7))
+        #expect(sequence.recordInvalidation(5) && sequence.recordInvalidation(6))
+        #expect(sequence.recordInvalidation(4) && sequence.recordResponse(5) && sequence.recordInvalidation(7))
     }
 
     @Test func extremeNumbersDoNotOverflow() {
         var sequence = InvalidationSequence()
-        #expect(sequence.received(.max) && sequence.received(.max) && sequence.expect(.max) && sequence.received(0))
+        #expect(
+            sequence.recordInvalidation(.max) && sequence.recordInvalidation(.max) && sequence.recordResponse(.max)
+                && sequence.recordInvalidation(0))
         var other = InvalidationSequence()
-        #expect(other.expect(0) && !other.expect(.max) && other.received(.max))
+        #expect(other.recordResponse(0) && !other.recordResponse(.max) && other.recordInvalidation(.max))
     }
 }

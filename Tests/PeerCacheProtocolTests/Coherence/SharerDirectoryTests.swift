@@ -8,12 +8,12 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct SharerDirectoryTests {
     @Test func sharersAreNotifiedOfChangeOnlyOnce() {
         var directory = SharerDirectory(bytesMax: 4096)
-        #expect(directory.changed(7, clock: 1, now: 0) == 0)
+        #expect(directory.sharersToInvalidate(7, clock: 1, now: 0) == 0)
         #expect(directory.share(7, clock: 1, with: 0b001, until: 100, now: 0) == nil)
         #expect(directory.share(7, clock: 2, with: 0b100, until: 50, now: 0) == nil)
-        #expect(directory.changed(8, clock: 3, now: 10) == 0)
-        #expect(directory.changed(7, clock: 3, now: 60) == 0b101)
-        #expect(directory.changed(7, clock: 4, now: 60) == 0)
+        #expect(directory.sharersToInvalidate(8, clock: 3, now: 10) == 0)
+        #expect(directory.sharersToInvalidate(7, clock: 3, now: 60) == 0b101)
+        #expect(directory.sharersToInvalidate(7, clock: 4, now: 60) == 0)
     }
 
     /// A reader gets the new value between the write and its invalidation, so it must also be notified of the next write.
@@ -21,16 +21,16 @@ import PeerCacheTestTraits
         var directory = SharerDirectory(bytesMax: 4096)
         _ = directory.share(7, clock: 1, with: 0b01, until: 100, now: 0)
         _ = directory.share(7, clock: 5, with: 0b10, until: 100, now: 0)
-        #expect(directory.changed(7, clock: 5, now: 0) == 0b11)
-        #expect(directory.changed(7, clock: 6, now: 0) == 0b11)
-        #expect(directory.changed(7, clock: 7, now: 0) == 0)
+        #expect(directory.sharersToInvalidate(7, clock: 5, now: 0) == 0b11)
+        #expect(directory.sharersToInvalidate(7, clock: 6, now: 0) == 0b11)
+        #expect(directory.sharersToInvalidate(7, clock: 7, now: 0) == 0)
     }
 
     @Test func expiredEntriesNeedNoInvalidationAndAreReused() {
         var directory = SharerDirectory(bytesMax: 4 * SharerDirectory.entryBytes)
         #expect(directory.capacity == 4)
         for hash in 0..<4 as Range<UInt64> { #expect(directory.share(hash, clock: 1, with: 1, until: 10, now: 0) == nil) }
-        #expect(directory.changed(0, clock: 2, now: 10) == 0)
+        #expect(directory.sharersToInvalidate(0, clock: 2, now: 10) == 0)
         for hash in 4..<8 as Range<UInt64> { #expect(directory.share(hash, clock: 1, with: 1, until: 30, now: 10) == nil) }
     }
 
@@ -41,9 +41,9 @@ import PeerCacheTestTraits
         }
         #expect(directory.share(5, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 2, sharers: 1 << 2))
         #expect(directory.share(6, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 3, sharers: 1 << 3))
-        #expect(directory.changed(2, clock: 2, now: 0) == 0 && directory.changed(1, clock: 2, now: 0) == 1 << 1)
+        #expect(directory.sharersToInvalidate(2, clock: 2, now: 0) == 0 && directory.sharersToInvalidate(1, clock: 2, now: 0) == 1 << 1)
         directory.removeAll()
-        #expect(directory.changed(4, clock: 2, now: 0) == 0)
+        #expect(directory.sharersToInvalidate(4, clock: 2, now: 0) == 0)
     }
 
     /// Every sharer of a changed key is notified, either of the change itself or earlier, when the directory evicted the key.
@@ -68,7 +68,7 @@ import PeerCacheTestTraits
                 copies[hash, default: [:]][sharer] = (clock, until)
             } else {
                 let clock = UInt64(step + 4)
-                drop(hash, directory.changed(hash, clock: clock, now: now), below: clock)
+                drop(hash, directory.sharersToInvalidate(hash, clock: clock, now: now), below: clock)
                 let outdated = (copies[hash] ?? [:]).filter { $0.value.clock < clock && $0.value.until > now }
                 #expect(outdated.isEmpty, "seed \(seed) step \(step)")
             }

@@ -9,7 +9,7 @@ import PeerCacheTestTraits
     private func comparisons(isReloading: Bool) -> Int {
         let me = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
         var machine = EverywhereMachine(name: "settings", refreshMilliseconds: 60_000), count = 0
-        machine.follow(digest: 1) { .init(me: me, others: [other], electable: [me], digest: 1) }
+        machine.updateMembers(digest: 1) { .init(me: me, others: [other], electable: [me], digest: 1) }
         _ = machine.take(Stamp(clock: 1, origin: 1))
         if isReloading { _ = machine.reload() }
         for step in 0..<150 {

@@ -12,7 +12,7 @@ import PeerCacheTestTraits
 
     private mutating func miss(_ waiter: WaiterID, lease: UInt64, guard held: UInt64 = 0, key: LoadKey? = nil) {
         coalescer.handle(
-            .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), guard: stamp(held)), now: .zero, into: &effects)
+            .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), latestKnownStamp: stamp(held)), now: .zero, into: &effects)
     }
 
     @Test mutating func secondMissJoinsTheRunningLoad() {
@@ -48,7 +48,7 @@ import PeerCacheTestTraits
         var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 1)
         for waiter in 1...1000 {
             coalescer.handle(
-                .miss(key, waiter: WaiterID(waiter), lease: stamp(7), guard: .zero), now: .zero, into: &effects)
+                .miss(key, waiter: WaiterID(waiter), lease: stamp(7), latestKnownStamp: .zero), now: .zero, into: &effects)
         }
         for waiter in 1...1000 where waiter % 3 != 0 {
             coalescer.handle(.abandoned(waiter: WaiterID(waiter)), now: .zero, into: &effects)
@@ -84,7 +84,7 @@ import PeerCacheTestTraits
         miss(5, lease: 11, key: LoadKey(cache: 3, bytes: [7]))  // This exceeds the limit of two loads.
         #expect(
             effects == [
-                .startLoader(key, lease: stamp(7)), .refuse(3), .startLoader(other, lease: stamp(10)), .refuse(5),
+                .startLoader(key, lease: stamp(7)), .reject(3), .startLoader(other, lease: stamp(10)), .reject(5),
             ])
     }
 
@@ -97,7 +97,7 @@ import PeerCacheTestTraits
     }
 
     private func caller(_ waiter: WaiterID, lease: UInt64) -> LoadCoalescer.Input {
-        .miss(key, waiter: waiter, lease: stamp(lease), guard: .zero, canLoad: true)
+        .miss(key, waiter: waiter, lease: stamp(lease), latestKnownStamp: .zero, canLoad: true)
     }
 
     /// One caller holds the lease at a time, and callers that have left are skipped.
@@ -107,7 +107,7 @@ import PeerCacheTestTraits
         for waiter in 1...4 { _ = handle(caller(WaiterID(waiter), lease: 7)) }
         miss(5, lease: 8)
         #expect(coalescer.canLend(lease))
-        #expect(handle(.wanted(lease: lease, hasLoader: false)) == [.lend(1, lease: lease)])
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: false)) == [.lend(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 2)) == [])
         #expect(handle(.abandoned(waiter: 1)) == [.lend(3, lease: lease)])
         #expect(coalescer.lease(of: 3) == lease && coalescer.lease(of: 4) == nil)
@@ -122,8 +122,8 @@ import PeerCacheTestTraits
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
         miss(2, lease: 8)
-        #expect(handle(.wanted(lease: lease, hasLoader: hasLoader)) == [.lend(1, lease: lease)])
-        #expect(handle(.abandoned(waiter: 1)) == [.nobodyLoads(lease: lease)])
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: hasLoader)) == [.lend(1, lease: lease)])
+        #expect(handle(.abandoned(waiter: 1)) == [.noWaiterCanLoad(lease: lease)])
         #expect(handle(caller(3, lease: 9)) == (hasLoader ? [] : [.startLoader(key, lease: stamp(9))]))
         #expect(handle(.finished(lease: lease)) == [.resume(hasLoader ? [2, 3] : [2], lease: lease)])
     }
@@ -131,7 +131,7 @@ import PeerCacheTestTraits
     @Test mutating func loadIsCancelledWhenLeaseholderLeavesAndNoWaitersRemain() {
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
-        #expect(handle(.wanted(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 1)) == [.cancelLoader(lease: lease)])
         #expect(coalescer.count == 0 && coalescer.lease(of: 1) == nil)
     }
@@ -141,7 +141,7 @@ import PeerCacheTestTraits
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7), late = Duration.milliseconds(2_500)
         _ = handle(caller(1, lease: 7))
-        #expect(handle(.wanted(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
         if isThere { #expect(handle(caller(2, lease: 8)) == []) }
         #expect(handle(.tick, at: .milliseconds(2_499)) == [])
         #expect(handle(.tick, at: late) == (isThere ? [.lend(2, lease: lease)] : []))

@@ -16,15 +16,17 @@ import PeerCacheTestTraits
     private mutating func handle(_ input: LoadCoalescer.Input) { coalescer.handle(input, now: now, into: &effects) }
 
     private mutating func refresh(lease: UInt64, key: LoadKey? = nil) {
-        handle(.refresh(key ?? self.key, lease: stamp(lease), guard: stamp(1)))
+        handle(.refresh(key ?? self.key, lease: stamp(lease), latestKnownStamp: stamp(1)))
     }
 
-    private func progress(guard held: UInt64 = 1) -> LoadCoalescer.Progress { coalescer.progress(of: key, guard: stamp(held), now: now) }
+    private func progress(guard held: UInt64 = 1) -> LoadCoalescer.Progress {
+        coalescer.progress(of: key, latestKnownStamp: stamp(held), now: now)
+    }
 
     @Test mutating func refreshesAndMissesShareOneLoad() {
         refresh(lease: 7)
         refresh(lease: 8)
-        handle(.miss(key, waiter: 1, lease: stamp(9), guard: stamp(1)))
+        handle(.miss(key, waiter: 1, lease: stamp(9), latestKnownStamp: stamp(1)))
         #expect(effects == [.startLoader(key, lease: stamp(7))])
         handle(.finished(lease: stamp(7)))
         #expect(effects.last == .resume([1], lease: stamp(7)))
@@ -33,7 +35,7 @@ import PeerCacheTestTraits
 
     /// This happens when all readers have been served the expired value.
     @Test mutating func refreshContinuesWithoutWaiters() {
-        handle(.miss(key, waiter: 1, lease: stamp(7), guard: stamp(1)))
+        handle(.miss(key, waiter: 1, lease: stamp(7), latestKnownStamp: stamp(1)))
         refresh(lease: 8)
         handle(.abandoned(waiter: 1))
         #expect(effects == [.startLoader(key, lease: stamp(7))] && coalescer.count == 1)
@@ -81,7 +83,7 @@ import PeerCacheTestTraits
     @Test mutating func aMissIsLoadedDuringThePause() {
         refresh(lease: 7)
         handle(.finished(lease: stamp(7), hasFailed: true))
-        handle(.miss(key, waiter: 1, lease: stamp(8), guard: stamp(1)))
+        handle(.miss(key, waiter: 1, lease: stamp(8), latestKnownStamp: stamp(1)))
         #expect(effects.last == .startLoader(key, lease: stamp(8)))
         handle(.finished(lease: stamp(8), hasFailed: true))
         now = now + .seconds(1)
@@ -92,7 +94,7 @@ import PeerCacheTestTraits
     @Test mutating func refreshDoesNotJoinLoadThatBeganBeforeChange() {
         refresh(lease: 7)
         #expect(progress(guard: 9) == .none)
-        handle(.refresh(key, lease: stamp(10), guard: stamp(9)))
+        handle(.refresh(key, lease: stamp(10), latestKnownStamp: stamp(9)))
         #expect(effects == [.startLoader(key, lease: stamp(7)), .startLoader(key, lease: stamp(10))])
     }
 
@@ -102,10 +104,10 @@ import PeerCacheTestTraits
     }
 
     @Test func pausesExpireAndAreBoundedInNumber() {
-        var pauses = LoadPauses(), now = Instant.zero + .seconds(100)
+        var pauses = LoadBackoff(), now = Instant.zero + .seconds(100)
         pauses.tick(at: now)
-        for key in 0..<UInt64(LoadPauses.countMax) + 1 { pauses.failed(key, at: now) }
-        #expect(pauses.isPaused(0, at: now) && !pauses.isPaused(UInt64(LoadPauses.countMax), at: now))
+        for key in 0..<UInt64(LoadBackoff.countMax) + 1 { pauses.failed(key, at: now) }
+        #expect(pauses.isPaused(0, at: now) && !pauses.isPaused(UInt64(LoadBackoff.countMax), at: now))
         for _ in 0..<2 {
             now = now + .seconds(60)
             pauses.tick(at: now)
@@ -121,11 +123,11 @@ import PeerCacheTestTraits
         #expect(ExpiredRead(.running(second), softTimeout: nil) == .wait(nil))
         #expect(ExpiredRead(.running(.zero), softTimeout: second) == .wait(second))
         #expect(ExpiredRead(.running(second / 4), softTimeout: second) == .wait(second * 3 / 4))
-        #expect(ExpiredRead(.running(second), softTimeout: second) == .answer, "others have waited for it")
-        #expect(ExpiredRead(.running(.zero), softTimeout: .zero) == .answer)
-        #expect(ExpiredRead(.paused, softTimeout: nil) == .answer)
+        #expect(ExpiredRead(.running(second), softTimeout: second) == .serveStale, "others have waited for it")
+        #expect(ExpiredRead(.running(.zero), softTimeout: .zero) == .serveStale)
+        #expect(ExpiredRead(.paused, softTimeout: nil) == .serveStale)
         #expect(ExpiredRead(.none, softTimeout: nil) == .wait(nil))
-        #expect(ExpiredRead(.none, softTimeout: .zero) == .answer, "the load begins behind it")
+        #expect(ExpiredRead(.none, softTimeout: .zero) == .serveStale, "the load begins behind it")
     }
 
     /// With a refresh point of 80 %, values that were loaded in the same second are refreshed between 80 % and 90 % of their lifetime.

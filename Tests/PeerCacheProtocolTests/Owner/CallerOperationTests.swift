@@ -28,23 +28,23 @@ import PeerCacheTestTraits
         #expect(bench.next(.begins) == .ask(Self.one))
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
         bench.owner = Self.two
-        #expect(bench.next(.waited(hasCome: true), after: Self.second) == .ask(Self.two))
+        #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .ask(Self.two))
         #expect(bench.next(.refused(isAgreed: true)) == .wait(for: nil, nanoseconds: 50_000_000))
-        #expect(bench.next(.waited(hasCome: false), after: 50_000_000) == .ask(Self.two))
+        #expect(bench.next(.waited(wasSignalled: false), after: 50_000_000) == .ask(Self.two))
         #expect(bench.operation.isAmbiguous)
         // All waits share one deadline.
         #expect(bench.next(.unanswered(.unreachable)) == .wait(for: Self.two, nanoseconds: 950_000_000))
-        #expect(bench.next(.waited(hasCome: false), after: 950_000_000) == .fail)
+        #expect(bench.next(.waited(wasSignalled: false), after: 950_000_000) == .fail)
     }
 
     /// If slow rejections or placement changes renewed the deadline, a call could take 45 seconds.
-    @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, isPatient: true), .write, .change], [false, true])
+    @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, waitsForOwner: true), .write, .update], [false, true])
     func retriesAndPlacementChangesShareOneDeadline(kind: CallerOperation.Kind, placementChanges: Bool) {
         let bench = Bench(kind)
         var step = bench.next(.begins), lastAskedAt = bench.now
         while step != .load, step != .fail, bench.now < 60 * Self.second {
             if let time = nanoseconds(step) {
-                step = bench.next(.waited(hasCome: placementChanges), after: time)
+                step = bench.next(.waited(wasSignalled: placementChanges), after: time)
             } else {
                 lastAskedAt = bench.now
                 step = bench.next(.refused(isAgreed: true), after: 400_000_000)
@@ -56,17 +56,17 @@ import PeerCacheTestTraits
 
     @Test func peerThatIsNotAuthoritativeLoadsOrFailsAtOnce() {
         #expect(Bench(.read(loads: true)).next(.notAuthoritative) == .load)
-        #expect(Bench(.change).next(.notAuthoritative) == .fail)
+        #expect(Bench(.update).next(.notAuthoritative) == .fail)
     }
 
     @Test func throwingReadSharesDeadlineBetweenFailoverAndRejections() {
-        let bench = Bench(.read(loads: false, isPatient: true))
+        let bench = Bench(.read(loads: false, waitsForOwner: true))
         _ = bench.next(.begins)
         _ = bench.next(.unanswered(.closed))
-        #expect(bench.next(.waited(hasCome: false)) == .askCopies(of: Self.one))
-        #expect(bench.next(.heldNowhere(isReached: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
+        #expect(bench.next(.waited(wasSignalled: false)) == .askReplicas(of: Self.one))
+        #expect(bench.next(.missedAtReplicas(isReached: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
         bench.owner = Self.two
-        #expect(bench.next(.waited(hasCome: true), after: Self.second) == .ask(Self.two))
+        #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .ask(Self.two))
         #expect(bench.next(.refused(isAgreed: true), after: Self.second) == .load)
     }
 
@@ -74,16 +74,16 @@ import PeerCacheTestTraits
         let bench = Bench(.write)
         _ = bench.next(.begins)
         _ = bench.next(.unanswered(.unreachable))
-        #expect(bench.next(.waited(hasCome: false), after: 2 * Self.second) == .fail)
+        #expect(bench.next(.waited(wasSignalled: false), after: 2 * Self.second) == .fail)
         #expect(!bench.operation.isAmbiguous)
     }
 
     @Test func waitingForUnresponsiveOwnerCountsAgainstDeadline() {
         let early = Bench(.write), late = Bench(.write)
         for bench in [early, late] { _ = bench.next(.begins) }
-        #expect(early.next(.unanswered(.silent, mayHaveWritten: true), after: Self.second) == .wait(for: nil, nanoseconds: Self.second))
-        #expect(early.next(.waited(hasCome: true)) == .ask(Self.one))
-        #expect(late.next(.unanswered(.silent, mayHaveWritten: true), after: 2 * Self.second) == .fail)
+        #expect(early.next(.unanswered(.timedOut, mayHaveWritten: true), after: Self.second) == .wait(for: nil, nanoseconds: Self.second))
+        #expect(early.next(.waited(wasSignalled: true)) == .ask(Self.one))
+        #expect(late.next(.unanswered(.timedOut, mayHaveWritten: true), after: 2 * Self.second) == .fail)
     }
 
     /// A write that crashes its receiver must not take down the whole cluster.
@@ -92,28 +92,28 @@ import PeerCacheTestTraits
         _ = bench.next(.begins)
         for _ in 0..<2 {
             #expect(nanoseconds(bench.next(.unanswered(.closed, mayHaveWritten: true))) != nil)
-            #expect(bench.next(.waited(hasCome: true)) == .ask(Self.one))
+            #expect(bench.next(.waited(wasSignalled: true)) == .ask(Self.one))
         }
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .fail)
     }
 
     @Test func updateWithUnknownOutcomeIsNotResent() {
-        for silence in [CallerOperation.Silence.closed, .silent] {
-            let bench = Bench(.change)
+        for silence in [CallerOperation.TransportFailure.closed, .timedOut] {
+            let bench = Bench(.update)
             _ = bench.next(.begins)
             // The update's read has no side effects, so it can be retried.
             #expect(nanoseconds(bench.next(.unanswered(silence))) != nil)
-            #expect(bench.next(.waited(hasCome: true)) == .ask(Self.one))
+            #expect(bench.next(.waited(wasSignalled: true)) == .ask(Self.one))
             #expect(bench.next(.unanswered(silence, mayHaveWritten: true)) == .fail)
             #expect(bench.operation.isAmbiguous)
         }
     }
 
     @Test func conflictingUpdateIsRetriedUntilDeadline() {
-        let bench = Bench(.change)
+        let bench = Bench(.update)
         _ = bench.next(.begins)
-        for _ in 0..<3 { #expect(bench.next(.overtaken, after: Self.second / 2) == .ask(Self.one)) }
-        #expect(bench.next(.overtaken, after: Self.second / 2) == .fail)
+        for _ in 0..<3 { #expect(bench.next(.conflict, after: Self.second / 2) == .ask(Self.one)) }
+        #expect(bench.next(.conflict, after: Self.second / 2) == .fail)
     }
 
     @Test func tooLateResponseIsRetriedOnlyOnce() {
@@ -127,33 +127,33 @@ import PeerCacheTestTraits
         let bench = Bench(.read(loads: true))
         #expect(bench.next(.begins) == .ask(Self.one))
         #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be there")
-        #expect(bench.next(.waited(hasCome: false)) == .askCopies(of: Self.one))
-        #expect(bench.next(.heldNowhere(isReached: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
-        #expect(bench.next(.waited(hasCome: false), after: 300_000_000) == .ask(Self.one))
-        #expect(bench.next(.unanswered(.unreachable)) == .askCopies(of: Self.one))
-        #expect(bench.next(.heldNowhere(isReached: true)) == .load)
+        #expect(bench.next(.waited(wasSignalled: false)) == .askReplicas(of: Self.one))
+        #expect(bench.next(.missedAtReplicas(isReached: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
+        #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .ask(Self.one))
+        #expect(bench.next(.unanswered(.unreachable)) == .askReplicas(of: Self.one))
+        #expect(bench.next(.missedAtReplicas(isReached: true)) == .load)
     }
 
     @Test func readWithLoaderDoesNotWaitForSuccessorOfUnresponsiveOwner() {
         for loads in [false, true] {
             let bench = Bench(.read(loads: loads))
             _ = bench.next(.begins)
-            #expect(bench.next(.unanswered(.silent)) == .askCopies(of: Self.one))
-            #expect(bench.next(.heldNowhere(isReached: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
-            if !loads { #expect(bench.next(.waited(hasCome: false), after: 300_000_000) == .load) }
+            #expect(bench.next(.unanswered(.timedOut)) == .askReplicas(of: Self.one))
+            #expect(bench.next(.missedAtReplicas(isReached: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
+            if !loads { #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .load) }
         }
         let bench = Bench(.read(loads: false))
         _ = bench.next(.begins)
-        _ = bench.next(.unanswered(.silent))
-        #expect(bench.next(.heldNowhere(isReached: false)) == .load, "it has been gone for long")
+        _ = bench.next(.unanswered(.timedOut))
+        #expect(bench.next(.missedAtReplicas(isReached: false)) == .load, "it has been gone for long")
     }
 
     @Test func operationTerminatesForEveryKindOfResponse() {
         let events: [CallerOperation.Event] = [
-            .refused(isAgreed: true), .refused(isAgreed: false), .overtaken, .heldNowhere(isReached: true),
-            .unanswered(.unreachable), .unanswered(.closed), .unanswered(.silent),
+            .refused(isAgreed: true), .refused(isAgreed: false), .conflict, .missedAtReplicas(isReached: true),
+            .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut),
         ]
-        for kind in [CallerOperation.Kind.read(loads: true), .read(loads: false), .write, .change] {
+        for kind in [CallerOperation.Kind.read(loads: true), .read(loads: false), .write, .update] {
             for event in events {
                 let bench = Bench(kind)
                 var step = bench.next(.begins), steps = 0
@@ -164,9 +164,9 @@ import PeerCacheTestTraits
                         break
                     }
                     if let time = nanoseconds(step) {
-                        step = bench.next(.waited(hasCome: false), after: time)
-                    } else if case .askCopies = step {
-                        step = bench.next(.heldNowhere(isReached: true), after: 1_000_000)
+                        step = bench.next(.waited(wasSignalled: false), after: time)
+                    } else if case .askReplicas = step {
+                        step = bench.next(.missedAtReplicas(isReached: true), after: 1_000_000)
                     } else {
                         step = bench.next(event, after: 1_000_000)
                     }

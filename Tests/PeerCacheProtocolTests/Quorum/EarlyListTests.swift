@@ -7,14 +7,14 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct EarlyListTests {
     /// Three lists vote in this order: A, B and C; then Y, V and W; then Z, X and Y. The third list is adopted before any vote is cast.
     private struct Schedule {
-        var stage: QuorumStage
+        var stage: ScriptedQuorum
         let a, b, c, v, w, x, y, z: Int
         private let second, third: Int
 
         init() throws {
-            let order = try QuorumStage.order(of: 8)
+            let order = try ScriptedQuorum.order(of: 8)
             (a, z, x, y, v, w, b, c) = (order[0], order[1], order[2], order[3], order[4], order[5], order[6], order[7])
-            stage = try QuorumStage(offsets: Array(repeating: 0, count: 8), minimumPeers: 3)
+            stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 8), minimumPeers: 3)
             let first = stage.table([a, b, c], knownTo: [])
             second = stage.table([y, v, w, b, c], knownTo: [])
             third = stage.table([z, x, y, v], knownTo: [])

@@ -12,18 +12,18 @@ import PeerCacheTestTraits
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
         var configuration = VoterConfiguration(minimumPeers: 2)
-        configuration.gatherFor = .zero
+        configuration.voterWaitTime = .zero
         configuration.slotRange = 0..<10
-        func answer(_ seal: Seal, of peer: PeerID, knowsFirst: Bool) -> SealAnswer {
-            var answer = SealAnswer()
+        func answer(_ seal: Seal, of peer: PeerID, knowsFirst: Bool) -> SealResponse {
+            var answer = SealResponse()
             answer.founded = seal.slots
             let together =
                 peer == both
                 ? VoterList(
-                    voters: [both, once], since: 450, entered: 450, voted: [7, 8], votedAt: knowsFirst ? [370, 450] : [0, 450])
-                : VoterList(voters: [both, once], since: 450, entered: 450, voted: [7], votedAt: [375])
+                    voters: [both, once], since: 450, adoptedAt: 450, voted: [7, 8], votedAt: knowsFirst ? [370, 450] : [0, 450])
+                : VoterList(voters: [both, once], since: 450, adoptedAt: 450, voted: [7], votedAt: [375])
             let older = VoterList(
-                voters: [gone, both], since: 329, entered: peer == both ? 329 : 0, voted: peer == both ? [5] : [],
+                voters: [gone, both], since: 329, adoptedAt: peer == both ? 329 : 0, voted: peer == both ? [5] : [],
                 votedAt: peer == both ? [329] : [], closers: peer == both ? [8] : [7])
             answer.lists = [together, older].map { OpenList(list: $0, slots: seal.slots.slots) }
             return answer

@@ -6,8 +6,8 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct LeaseInterleavingTests {
     let a = 0, b = 1, c = 2
 
-    private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> QuorumStage {
-        var stage = try QuorumStage(peers: 3, mutant: mutant)
+    private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> ScriptedQuorum {
+        var stage = try ScriptedQuorum(peers: 3, mutant: mutant)
         stage.table([a, b, c])
         stage.settle([a, b, c])
         stage.advance(10)
@@ -16,15 +16,15 @@ import PeerCacheTestTraits
 
     /// The key is removed after the loader has read its row. The random search finds this with seed 70.
     @Test func loadThatBeganBeforeRemovalDoesNotUndoIt() throws {
-        try expectHarm(of: .leaseAtEnd) { mutant in
+        try expectViolation(of: .leaseAtEnd) { mutant in
             var stage = try stage(mutant)
             let load = stage.beginLoad(at: a)
-            stage.go(load, asking: [a, b], reaching: [])
+            stage.drive(load, asking: [a, b], reaching: [])
             #expect(stage.isLoading(load))
             #expect(stage.write(nil, at: b, asking: [b, c], reaching: [b, c]) == .done)
             stage.advance(5)
             stage.finishLoad(load, 1)
-            stage.go(load, asking: [], reaching: [a, b, c])
+            stage.drive(load, asking: [], reaching: [a, b, c])
             return stage.get(at: c, from: [b, c]) == .miss ? nil : "the old row"
         }
     }
@@ -34,11 +34,11 @@ import PeerCacheTestTraits
         var stage = try stage()
         stage.setOffset(5_000, of: a)
         let load = stage.beginLoad(at: a)
-        stage.go(load, asking: [a, b], reaching: [])
+        stage.drive(load, asking: [a, b], reaching: [])
         #expect(stage.isLoading(load))
         stage.set(nil, at: c, asking: [b, c], reaching: [b, c])
         stage.finishLoad(load, 1)
-        stage.go(load, asking: [], reaching: [a, b, c])
+        stage.drive(load, asking: [], reaching: [a, b, c])
         #expect(stage.get(at: c, from: [b, c]) == .miss)
         #expect(stage.get(at: c, from: [a, b]) == .miss)
     }
@@ -47,14 +47,14 @@ import PeerCacheTestTraits
     @Test func fillWithOlderLeaseIsSuperseded() throws {
         var stage = try stage()
         let first = stage.beginLoad(at: a)
-        stage.go(first, asking: [a, b], reaching: [])
+        stage.drive(first, asking: [a, b], reaching: [])
         let second = stage.beginLoad(at: b)
-        stage.go(second, asking: [b, c], reaching: [])
+        stage.drive(second, asking: [b, c], reaching: [])
         #expect(stage.isLoading(first) && stage.isLoading(second))
         stage.finishLoad(second, 2)
-        stage.go(second, asking: [], reaching: [a, b, c])
+        stage.drive(second, asking: [], reaching: [a, b, c])
         stage.finishLoad(first, 1)
-        stage.go(first, asking: [], reaching: [a, b, c])
+        stage.drive(first, asking: [], reaching: [a, b, c])
         #expect(stage.get(at: c, from: [a, b]) == .hit(2))
         #expect(stage.get(at: c, from: [b, c]) == .hit(2))
     }
@@ -62,7 +62,7 @@ import PeerCacheTestTraits
     @Test func fillWithLeaseFromEarlierPlacementIsNotStored() throws {
         var stage = try stage()
         let load = stage.beginLoad(at: a)
-        stage.go(load, asking: [a, b], reaching: [])
+        stage.drive(load, asking: [a, b], reaching: [])
         stage.table([a, b, c])
         stage.settle([a, b, c])
         stage.finishLoad(load, 1)

@@ -20,13 +20,13 @@ import PeerCacheTestTraits
             effects = []
             for case .call(let id, .seal(let seal), _) in calls {
                 questions[tick / 100] += 1
-                let open = VoterList(voters: lost, since: 900, entered: 900, voted: [7], votedAt: [900])
-                let answer = SealAnswer(lists: seal.isQuery ? [] : [OpenList(list: open, slots: seal.slots.slots)])
+                let open = VoterList(voters: lost, since: 900, adoptedAt: 900, voted: [7], votedAt: [900])
+                let answer = SealResponse(lists: seal.isQuery ? [] : [OpenList(list: open, slots: seal.slots.slots)])
                 machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
             }
             machine.handle(.tick, now: now, into: &effects)
         }
-        #expect(machine.silentCount == 10)
+        #expect(machine.nonVotingCount == 10)
         #expect(questions[0...1].reduce(0, +) >= 8, "\(questions)")
         #expect(questions[40...].reduce(0, +) <= 20, "\(questions)")
     }

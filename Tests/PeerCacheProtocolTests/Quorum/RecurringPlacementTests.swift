@@ -11,7 +11,7 @@ import PeerCacheTestTraits
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], others = Array(ids.dropFirst())
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2)), slot = try #require(Slot(index: 3))
         var configuration = VoterConfiguration(minimumPeers: 2)
-        configuration.gatherFor = .zero
+        configuration.voterWaitTime = .zero
         configuration.slotRange = 0..<10
         var machine = VoterMachine(configuration, scheme: scheme, me: me), now: UInt64 = 1_000
         /// Adopts a placement. From the second one on, the other peers report that they are already voting. Queries always fail.
@@ -29,10 +29,10 @@ import PeerCacheTestTraits
                     switch question {
                     case .seal(let seal) where seal.isQuery: machine.handle(.answered(id, .none), now: now, into: &effects)
                     case .seal(let seal):
-                        let answer = SealAnswer(voting: isFirst ? SlotSet() : seal.slots)
+                        let answer = SealResponse(voting: isFirst ? SlotSet() : seal.slots)
                         machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
                     case .pull(let pull):
-                        let answer = VoterMachine.Answer.pulled(slots: pull.slots.count, next: 0, bytes: 0)
+                        let answer = VoterMachine.Response.pulled(slots: pull.slots.count, next: 0, bytes: 0)
                         machine.handle(.answered(id, answer), now: now, into: &effects)
                     }
                 }
@@ -48,8 +48,8 @@ import PeerCacheTestTraits
         machine.handle(.placement(last, present: others), now: Instant(nanoseconds: Int64(now), hlc: now), into: &effects)
         let answer = machine.answer(Seal(placement: 3, slots: SlotSet([slot])))
         let told = try #require(answer)
-        let bytes = PageWriter.sealAnswer(told, floors: [])
-        let read = try bytes.withUnsafeBytes { try PageReader.sealAnswer($0) { _, _ in } }
+        let bytes = PayloadEncoder.sealAnswer(told, clearWatermarks: [])
+        let read = try bytes.withUnsafeBytes { try PayloadDecoder.sealAnswer($0) { _, _ in } }
         #expect(read.lists.map(\.list.voted) == [[2, 1]])
         #expect(read.lists.allSatisfy { $0.list.votedAt.count == 2 && $0.list.votedAt == $0.list.votedAt.sorted() })
     }

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 9, ranks: Placement.ranksMax)
         let scheme = QuorumScheme.majorityOfThree
         var configuration = VoterConfiguration(minimumPeers: 3)
-        configuration.gatherFor = .zero
+        configuration.voterWaitTime = .zero
         configuration.slotRange = 0..<200
         let slot = try #require(configuration.slots.first { placement.peers(of: $0, copies: 3).contains(me) })
         var times: [SlotsSince] = []
@@ -43,9 +43,9 @@ import PeerCacheTestTraits
                 let calls = effects
                 effects = []
                 for case .call(let id, .seal(let seal), let peer) in calls where seal.slots.contains(slot) && (peer == p || peer == b) {
-                    var answer = SealAnswer(forgotten: peer == p ? forgotten : [])
+                    var answer = SealResponse(discardTimes: peer == p ? forgotten : [])
                     let list = VoterList(
-                        voters: Array(ids.dropFirst()), since: 100, entered: 100, voted: [peer == p ? 7 : 6], votedAt: [100])
+                        voters: Array(ids.dropFirst()), since: 100, adoptedAt: 100, voted: [peer == p ? 7 : 6], votedAt: [100])
                     answer.lists = [OpenList(list: list, slots: [slot])]
                     let now = Instant(nanoseconds: Int64(round) * 1_000_000_000, hlc: 1_000 + UInt64(round))
                     machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)

@@ -8,8 +8,8 @@ import PeerCacheTestTraits
     let a = 0, b = 1, c = 2
 
     /// Returns three voters that all store the value 1.
-    private func stage(_ mutant: QuorumScenario.Mutant?, offsets: [UInt64] = [0, 0, 0]) throws -> QuorumStage {
-        var stage = try QuorumStage(offsets: offsets, mutant: mutant)
+    private func stage(_ mutant: QuorumScenario.Mutant?, offsets: [UInt64] = [0, 0, 0]) throws -> ScriptedQuorum {
+        var stage = try ScriptedQuorum(offsets: offsets, mutant: mutant)
         stage.table([a, b, c])
         stage.settle([a, b, c])
         stage.set(1, at: a, asking: [a, b], reaching: [a, b, c])
@@ -19,7 +19,7 @@ import PeerCacheTestTraits
 
     /// The first writer's clock is ahead. The random search finds this with seed 13.
     @Test func writerWithSlowClockMintsStampAboveEarlierWrite() throws {
-        try expectHarm(of: .onePhaseStamp) { mutant in
+        try expectViolation(of: .onePhaseStamp) { mutant in
             var stage = try stage(mutant)
             stage.setOffset(400, of: a)
             stage.set(2, at: a, asking: [a, b], reaching: [a, b])
@@ -33,14 +33,14 @@ import PeerCacheTestTraits
 
     /// The random search finds this with seed 29.
     @Test func retriedWriteKeepsItsStamp() throws {
-        try expectHarm(of: .restampOnRefusal) { mutant in
+        try expectViolation(of: .restampOnRefusal) { mutant in
             var stage = try stage(mutant)
             let write = stage.set(2, at: a, asking: [a, b], reaching: [b])
             #expect(stage.get(at: c, from: [b, c]) == .hit(2))
             stage.set(3, at: c, asking: [b, c])
             #expect(stage.get(at: c, from: [b, c]) == .hit(3))
             stage.lose()
-            stage.again(write)
+            stage.retry(write)
             stage.run()
             _ = stage.get(at: c, from: [b, c])
             return stage.violation
@@ -50,11 +50,11 @@ import PeerCacheTestTraits
     /// The random search finds both mutants with seed 1,229.
     @Test(arguments: [QuorumScenario.Mutant.noWriteBack, .lateWriteBack])
     func laterReadNeverReturnsOlderValue(_ mutant: QuorumScenario.Mutant) throws {
-        try expectHarm(of: mutant) { mutant in
+        try expectViolation(of: mutant) { mutant in
             var stage = try stage(mutant)
             stage.set(2, at: a, asking: [a, b], reaching: [a])
             let read = stage.beginGet(at: c)
-            stage.go(read, asking: [a, b], reaching: [])
+            stage.drive(read, asking: [a, b], reaching: [])
             _ = stage.get(at: c, from: [b, c])
             stage.run { $0.operation == read }
             #expect(stage.outcome(read) == .hit(2))
@@ -76,13 +76,13 @@ import PeerCacheTestTraits
     /// The new process also uses a different origin tag in its stamps.
     @Test func successorWithSlowerClockMintsStampAboveItsPredecessor() throws {
         var stage = try stage(nil, offsets: [5_000, 0, 0])
-        let before = stage.guardStamp(b)
+        let before = stage.latestKnownStamp(b)
         stage.crash(a)
         let next = try stage.addPeer()
         stage.table([b, c, next])
         stage.settle([b, c, next])
         #expect(stage.write(2, at: next, asking: [next, b], reaching: [next, c]) == .done)
-        #expect(stage.guardStamp(c) > before && stage.guardStamp(c).origin != before.origin)
+        #expect(stage.latestKnownStamp(c) > before && stage.latestKnownStamp(c).origin != before.origin)
         #expect(stage.get(at: b, from: [b, c]) == .hit(2))
     }
 
@@ -97,18 +97,18 @@ import PeerCacheTestTraits
 
     /// C stores a removal and dies while its acknowledgement is in flight. Its successor merges from A and B, which lack the removal.
     @Test func acknowledgementFromDeadProcessDoesNotCount() throws {
-        try expectHarm(of: .acksSurviveRestart) { mutant in
-            for (a, b, c) in orders(a, b, c) {
+        try expectViolation(of: .acksSurviveRestart) { mutant in
+            for (a, b, c) in permutations(a, b, c) {
                 var stage = try stage(mutant)
                 let removal = stage.beginSet(nil, at: a)
-                stage.run { $0.kind == .ask || $0.kind == .told || $0.kind == .apply && $0.to == c }
+                stage.run { $0.kind == .query || $0.kind == .queryResponse || $0.kind == .apply && $0.to == c }
                 stage.lose { $0.kind != .applied }
                 stage.crash(c)
                 let next = try stage.addPeer()
                 stage.table([a, b, next])
                 stage.settle([a, b, next])
-                stage.again(removal)
-                stage.go(removal, asking: [a], reaching: [a])
+                stage.retry(removal)
+                stage.drive(removal, asking: [a], reaching: [a])
                 _ = stage.get(at: b, from: [b, next])
                 if let violation = stage.violation { return violation }
             }
@@ -118,7 +118,7 @@ import PeerCacheTestTraits
 }
 
 /// Runs a schedule twice, and expects a violation with the mutant and none without it.
-func expectHarm(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant?) throws -> String?) throws {
+func expectViolation(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant?) throws -> String?) throws {
     let problem = try play(nil)
     #expect(problem == nil)
     let harm = try play(mutant)
@@ -126,4 +126,4 @@ func expectHarm(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant
 }
 
 /// Returns every permutation of three roles, because some schedules depend on which peer is contacted first.
-func orders(_ a: Int, _ b: Int, _ c: Int) -> [(Int, Int, Int)] { [(a, b, c), (a, c, b), (b, a, c), (b, c, a), (c, a, b), (c, b, a)] }
+func permutations(_ a: Int, _ b: Int, _ c: Int) -> [(Int, Int, Int)] { [(a, b, c), (a, c, b), (b, a, c), (b, c, a), (c, a, b), (c, b, a)] }

@@ -8,8 +8,8 @@ import PeerCacheTestTraits
     let a = 0, b = 1, c = 2, d = 3, e = 4
 
     /// Returns a cluster in which `voters` (by default A, B and C) are voting and store the value 1. The other peers are not members yet.
-    private func stage(_ peers: Int, _ mutant: QuorumScenario.Mutant? = nil, voters: [Int] = [0, 1, 2]) throws -> QuorumStage {
-        var stage = try QuorumStage(offsets: Array(repeating: 0, count: peers), minimumPeers: 3, mutant: mutant)
+    private func stage(_ peers: Int, _ mutant: QuorumScenario.Mutant? = nil, voters: [Int] = [0, 1, 2]) throws -> ScriptedQuorum {
+        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: peers), minimumPeers: 3, mutant: mutant)
         stage.table(voters)
         stage.settle(voters)
         stage.set(1, at: voters[0], asking: Array(voters.prefix(2)), reaching: voters)
@@ -44,19 +44,19 @@ import PeerCacheTestTraits
 
     /// The random search finds this with seed 1.
     @Test func emptyPeerDoesNotVoteImmediately() throws {
-        try expectHarm(of: .votesAtOnce) { mutant in try violation(afterDeathOf: a, b, c, mutant) }
+        try expectViolation(of: .votesAtOnce) { mutant in try violation(afterDeathOf: a, b, c, mutant) }
     }
 
     @Test func emptyPeerMergesFromMoreThanOneVoter() throws {
-        try expectHarm(of: .syncFromOne) { mutant in
+        try expectViolation(of: .syncFromOne) { mutant in
             // The outcome depends on which peer is contacted first.
-            try orders(a, b, c).compactMap { a, b, c in try violation(afterDeathOf: a, b, c, mutant) }.first
+            try permutations(a, b, c).compactMap { a, b, c in try violation(afterDeathOf: a, b, c, mutant) }.first
         }
     }
 
     /// Each side of a partition agrees on its own placement. The random search finds this with seed 25.
     @Test func partitionWithTooFewFormerVotersDoesNotVote() throws {
-        try expectHarm(of: .placementCheckOnly) { mutant in
+        try expectViolation(of: .placementCheckOnly) { mutant in
             var stage = try stage(5, mutant)
             stage.table([a, d, e])
             stage.settle([a, d, e])
@@ -68,9 +68,9 @@ import PeerCacheTestTraits
 
     /// Three of five former voters leave their list, but only the other two have the last completed write.
     @Test func majorityOfFormerVotersIsNotEnoughIfMinorityCanWrite() throws {
-        try expectHarm(of: .sealQuorumIsMajority) { mutant in
+        try expectViolation(of: .sealQuorumIsMajority) { mutant in
             let scheme = try #require(QuorumScheme(copies: 5, readFrom: 4, ackedBy: 2))
-            var stage = try QuorumStage(offsets: Array(repeating: 0, count: 7), scheme: scheme, minimumPeers: 5, mutant: mutant)
+            var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 7), scheme: scheme, minimumPeers: 5, mutant: mutant)
             stage.table([0, 1, 2, 3, 4])
             stage.settle([0, 1, 2, 3, 4])
             #expect(stage.write(1, at: 0, asking: [0, 1, 2, 3, 4]) == .done)
@@ -86,8 +86,8 @@ import PeerCacheTestTraits
 
     /// B skips a placement in which other peers have voted, and only C can report that placement's list.
     @Test func sealedVoterReportsListOfPeerThatSealedIt() throws {
-        try expectHarm(of: .openListsKept) { mutant in
-            let order = try QuorumStage.order(of: 6)
+        try expectViolation(of: .openListsKept) { mutant in
+            let order = try ScriptedQuorum.order(of: 6)
             let (a, b, c, d, e, f) = (order[0], order[1], order[5], order[2], order[3], order[4])
             var stage = try stage(6, mutant, voters: [a, b, c])
             stage.table([a, c, d, e])
@@ -104,8 +104,8 @@ import PeerCacheTestTraits
 
     /// D joins and leaves, and C misses both changes.
     @Test func returningToSameMembersGivesDifferentPlacement() throws {
-        try expectHarm(of: .idWithoutHistory) { mutant in
-            let order = try QuorumStage.order(of: 4)
+        try expectViolation(of: .idWithoutHistory) { mutant in
+            let order = try ScriptedQuorum.order(of: 4)
             let (a, b, c, d) = (order[0], order[1], order[3], order[2])
             var stage = try stage(4, mutant, voters: [a, b, c])
             stage.table([a, b, c, d], knownTo: [a, b, d])
@@ -121,7 +121,7 @@ import PeerCacheTestTraits
 
     /// D is listed as a voter, but never receives the earlier writes.
     @Test func peerWithoutDataDoesNotVouchForItsList() throws {
-        try expectHarm(of: .nonVotersSpeak) { mutant in
+        try expectViolation(of: .nonVotersSpeak) { mutant in
             var stage = try stage(5, mutant)
             stage.set(2, at: a, asking: [a, c])
             stage.lose()
@@ -137,9 +137,9 @@ import PeerCacheTestTraits
 
     /// D goes directly from an old list to one in which it never votes, so it lacks the writes made in between.
     @Test func nonVoterDoesNotVouchForEarlierLists() throws {
-        let order = try QuorumStage.order(of: 6)
+        let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[0], order[1], order[2], order[3], order[4], order[5])
-        var stage = try QuorumStage(offsets: Array(repeating: 0, count: 6), minimumPeers: 3)
+        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 6), minimumPeers: 3)
         stage.table([c, d, f])
         stage.settle([c, d, f])
         stage.set(1, at: c, asking: [c, d], reaching: [c, d, f])
@@ -159,9 +159,9 @@ import PeerCacheTestTraits
 
     /// B crashes before the joining peer D has received any data. A and C together still have every write.
     @Test func slotStaysAvailableAfterOneCrashDuringJoin() throws {
-        let order = try QuorumStage.order(of: 4)
+        let order = try ScriptedQuorum.order(of: 4)
         let (a, b, c, d) = (order[3], order[1], order[2], order[0])
-        var stage = try QuorumStage(offsets: Array(repeating: 0, count: 4), minimumPeers: 3)
+        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 4), minimumPeers: 3)
         stage.table([a, b, c])
         stage.settle([a, b, c])
         #expect(stage.write(1, at: a, asking: [a, b]) == .done)
@@ -181,7 +181,7 @@ import PeerCacheTestTraits
     @Test func smallerListInheritsAllWritesOfLargerList() throws {
         let scheme = try #require(QuorumScheme(copies: 5, readFrom: 3, ackedBy: 3))
         let (a, b, c, d, e, f) = (0, 1, 2, 3, 4, 5)
-        var stage = try QuorumStage(offsets: Array(repeating: 0, count: 6), scheme: scheme, minimumPeers: 3)
+        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 6), scheme: scheme, minimumPeers: 3)
         stage.table([a, b, c, d, e])
         stage.settle([a, b, c, d, e])
         #expect(stage.write(1, at: a, asking: [a, b, c], reaching: [a, b, c, d, e]) == .done)
@@ -202,10 +202,10 @@ import PeerCacheTestTraits
     /// P is the only voter of a smaller list, and has every earlier write. It must still report that it voted in the larger list.
     @Test func peerWithAllDataStillReportsListsInWhichItVoted() throws {
         let scheme = try #require(QuorumScheme(copies: 5, readFrom: 3, ackedBy: 3))
-        let order = try QuorumStage.order(of: 10)
+        let order = try ScriptedQuorum.order(of: 10)
         let (p, q, r, s, t) = (order[0], order[1], order[2], order[3], order[4])
         let (a, b, c, d, e) = (order[5], order[6], order[7], order[8], order[9])
-        var stage = try QuorumStage(offsets: Array(repeating: 0, count: 10), scheme: scheme, minimumPeers: 3)
+        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 10), scheme: scheme, minimumPeers: 3)
         stage.table([a, b, c, d, e])
         stage.settle([a, b, c, d, e])
         #expect(stage.write(1, at: a, asking: [a, b, c], reaching: [a, b, c, d, e]) == .done)
@@ -226,14 +226,14 @@ import PeerCacheTestTraits
 
     /// C is partitioned while D, E and F take over, after which A and B discard the slot. Only C still reports the original list.
     @Test func slotStaysAvailableWhenVoterReturnsAfterHandoff() throws {
-        let order = try QuorumStage.order(of: 6)
+        let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
         var stage = try stage(6, voters: [a, b, c])
         stage.table([a, b, d, e, f])
         for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
         #expect(stage.write(2, at: d, asking: [d, e]) == .done)
         stage.lose()
-        #expect(stage.held(a) == nil && stage.held(b) == nil && stage.held(c) == 1)
+        #expect(stage.storedValue(a) == nil && stage.storedValue(b) == nil && stage.storedValue(c) == 1)
         stage.crash(f)
         stage.table([a, b, c, d, e])
         stage.settle([a, b, c, d, e])
@@ -244,13 +244,13 @@ import PeerCacheTestTraits
 
     /// A, B and C discard the slot and later vote on it again. C is then partitioned while D votes in its place.
     @Test func slotStaysAvailableIfVotersDiscardedItEarlier() throws {
-        let order = try QuorumStage.order(of: 7)
+        let order = try ScriptedQuorum.order(of: 7)
         let (a, b, c, d) = (order[3], order[4], order[5], order[6])
         var stage = try stage(7, voters: [a, b, c])
         var others = Array(order.prefix(3))
         stage.table(others + [a, b, c])
         for _ in 0..<2 { stage.settle(others + [a, b, c]) }
-        #expect(![a, b, c].contains { stage.held($0) != nil })
+        #expect(![a, b, c].contains { stage.storedValue($0) != nil })
         while let next = others.popLast() {
             stage.crash(next)
             stage.table(others + [a, b, c])
@@ -270,7 +270,7 @@ import PeerCacheTestTraits
 
     /// While C is partitioned, a new list starts voting and the other voters of C's list crash.
     @Test func slotStaysAvailableWhenLastVoterOfOldListReturns() throws {
-        let order = try QuorumStage.order(of: 6)
+        let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
         var stage = try stage(6, voters: [a, b, c])
         stage.table([a, b, d, e, f])
@@ -287,12 +287,12 @@ import PeerCacheTestTraits
 
     /// A voter discards the slot once the second list is voting, and is partitioned while a third list takes over from the second.
     @Test func slotStaysAvailableWhenPeerReportsDepartedSuccessors() throws {
-        let order = try QuorumStage.order(of: 9)
+        let order = try ScriptedQuorum.order(of: 9)
         let (one, two, three) = (Array(order[3...5]), Array(order[0...2]), Array(order[6...8]))
         var stage = try stage(9, voters: one)
         stage.table(one + two)
         for _ in 0..<2 { stage.settle(one + two) }
-        #expect(!one.contains { stage.held($0) != nil })
+        #expect(!one.contains { stage.storedValue($0) != nil })
         // The other voters of the first list crash, followed by those of the second list, one at a time.
         stage.crash(one[1])
         stage.crash(one[2])
@@ -318,8 +318,8 @@ import PeerCacheTestTraits
 
     /// A and B discard the slot, and their successors are then partitioned away. C still has a value that has since been overwritten.
     @Test func peerThatDiscardedSlotCountsOnlyTogetherWithItsSuccessors() throws {
-        try expectHarm(of: .forgetsSuccessors) { mutant in
-            let order = try QuorumStage.order(of: 6)
+        try expectViolation(of: .forgetsSuccessors) { mutant in
+            let order = try ScriptedQuorum.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
             var stage = try stage(6, mutant, voters: [a, b, c])
             // In the second placement, A and B only learn that all voters are voting, so they have no old list left to report.
@@ -338,8 +338,8 @@ import PeerCacheTestTraits
 
     /// A discards the slot, and is later sealed again as one of the original voters. Being listed again does not restore its data.
     @Test func peerThatDiscardedSlotDoesNotVouchForItWhenSealedAgain() throws {
-        try expectHarm(of: .forgetsSuccessors) { mutant in
-            let order = try QuorumStage.order(of: 6)
+        try expectViolation(of: .forgetsSuccessors) { mutant in
+            let order = try ScriptedQuorum.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
             var stage = try stage(6, mutant, voters: [a, b, c])
             for _ in 0..<2 {
@@ -360,10 +360,10 @@ import PeerCacheTestTraits
 
     /// The first list's voters still have their old data. The second list's voters have discarded the slot, and must report the third list.
     @Test func peerThatDiscardedSlotReportsItsSuccessors() throws {
-        try expectHarm(of: .forgetsSuccessors) { mutant in
-            let order = try QuorumStage.order(of: 9)
+        try expectViolation(of: .forgetsSuccessors) { mutant in
+            let order = try ScriptedQuorum.order(of: 9)
             let (one, two, three) = (Array(order[6...8]), Array(order[3...5]), Array(order[0...2]))
-            var stage = try QuorumStage(offsets: Array(repeating: 0, count: 9), minimumPeers: 3, mutant: mutant)
+            var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 9), minimumPeers: 3, mutant: mutant)
             stage.table(one)
             stage.settle(one)
             #expect(stage.write(1, at: one[0], asking: one) == .done)
@@ -384,7 +384,7 @@ import PeerCacheTestTraits
 
     /// A, B and C know only that other peers took over. Those peers are still voting on the other side of a partition.
     @Test func clusterThatKnowsOfEarlierVotesDoesNotBootstrapAgain() throws {
-        let order = try QuorumStage.order(of: 6)
+        let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[3], order[4], order[5], order[0], order[1], order[2])
         var stage = try stage(6, voters: [a, b, c])
         for _ in 0..<2 {

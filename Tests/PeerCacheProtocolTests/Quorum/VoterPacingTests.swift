@@ -30,7 +30,7 @@ import PeerCacheTestTraits
         }
 
         /// Answers the oldest call to a peer.
-        mutating func answer(from peer: PeerID, with answer: (Seal) -> SealAnswer) throws {
+        mutating func answer(from peer: PeerID, with answer: (Seal) -> SealResponse) throws {
             let call = calls.remove(at: try #require(calls.firstIndex { $0.peer == peer }))
             handle(.answered(call.id, .sealed(answer(call.seal))))
         }
@@ -43,10 +43,10 @@ import PeerCacheTestTraits
         let (fast, slow) = (voter.ids[1], voter.ids[2])
         for former in voter.ids[3...] {
             let list = VoterList(voters: [fast, slow, former])
-            try voter.answer(from: fast) { SealAnswer(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
+            try voter.answer(from: fast) { SealResponse(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
         }
         #expect(voter.callCount(to: slow) == 1)
-        try voter.answer(from: slow) { _ in SealAnswer() }
+        try voter.answer(from: slow) { _ in SealResponse() }
         #expect(voter.calls.filter { $0.peer == slow }.map(\.seal.lists.count) == [3])
     }
 
@@ -54,10 +54,10 @@ import PeerCacheTestTraits
         var voter = try Voter()
         let others = voter.ids[1...2], list = VoterList(voters: Array(voter.ids[0...2]))
         while let call = voter.calls.first(where: { !$0.seal.isQuery }) {
-            try voter.answer(from: call.peer) { SealAnswer(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
+            try voter.answer(from: call.peer) { SealResponse(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
         }
-        #expect(voter.machine.silentCount == 0 && !voter.machine.lists[0].isEmpty)
-        for peer in others { try voter.answer(from: peer) { SealAnswer(voting: $0.slots) } }
+        #expect(voter.machine.nonVotingCount == 0 && !voter.machine.lists[0].isEmpty)
+        for peer in others { try voter.answer(from: peer) { SealResponse(voting: $0.slots) } }
         #expect(voter.machine.lists[0].isEmpty)
     }
 }

@@ -6,7 +6,7 @@ struct MachineCluster {
     struct Call {
         var from: Int, to: Int
         var id: ReplicaMachine.CallID
-        var question: ReplicaMachine.Question
+        var question: ReplicaMachine.Request
     }
 
     let ids: [PeerID]
@@ -15,7 +15,7 @@ struct MachineCluster {
     /// Calls that have not been delivered yet.
     var calls: [Call] = []
     /// The transfer batches that have been delivered.
-    var pages: [(from: Int, to: Int, slots: [Slot], modes: [Slot: PageMode])] = []
+    var pages: [(from: Int, to: Int, slots: [Slot], modes: [Slot: BatchMode])] = []
     /// The store changes that each machine has requested.
     var changes: [(peer: Int, change: ReplicaMachine.StoreChange)] = []
     /// Calls to these peers stay in ``calls``.
@@ -78,10 +78,10 @@ struct MachineCluster {
         }
     }
 
-    private mutating func answer(_ call: Call) -> ReplicaMachine.Answer {
+    private mutating func answer(_ call: Call) -> ReplicaMachine.Response {
         switch call.question {
         case .report(let slots, let digest), .missed(let slots, let digest):
-            guard machines[call.to].digest == digest else { return .disagrees }
+            guard machines[call.to].digest == digest else { return .placementMismatch }
             if case .missed = call.question { handle(.missed(slots, reportedBy: ids[call.from]), at: call.to) }
             var effects: [ReplicaMachine.Effect] = []
             var answer = machines[call.to].answer(to: slots, of: ids[call.from], isEmpty: { _ in false }, into: &effects)
@@ -89,8 +89,8 @@ struct MachineCluster {
             if legacy.contains(call.to) { answer.report = nil }
             return .reported(answer)
         case .pull(let request, _, let digest):
-            guard machines[call.to].digest == digest else { return .disagrees }
-            pages.append((call.to, call.from, request.slots, machines[call.from].pageModes(of: call.id)))
+            guard machines[call.to].digest == digest else { return .placementMismatch }
+            pages.append((call.to, call.from, request.slots, machines[call.from].batchModes(of: call.id)))
             return .pulled(slots: request.slots.count, next: 0, bytes: 100)
         case .compare: return .differ([])
         case .repair: return .repaired(bytes: 0)

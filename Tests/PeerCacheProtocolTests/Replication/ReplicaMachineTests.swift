@@ -9,7 +9,7 @@ import PeerCacheTestTraits
         var cluster = MachineCluster(peers: placed + 1, copies: copies)
         try cluster.place(Array(0..<placed))
         cluster.run()
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         cluster.pages = []
         return cluster
     }
@@ -19,10 +19,10 @@ import PeerCacheTestTraits
         try cluster.place([0, 1, 2])
         cluster.run { !$0.isPull }
         #expect(cluster.servedCount(at: 2) == 0)
-        #expect(cluster.machines[0].owedCount > 0, "the previous owner keeps its copies")
+        #expect(cluster.machines[0].pendingHandoffCount > 0, "the previous owner keeps its copies")
         cluster.run()
         #expect(cluster.servedCount(at: 2) == cluster.slots(ownedBy: 2).count)
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
     }
 
     @Test func takeoverWaitsForUnresponsiveMemberUntilItIsDeclaredDead() throws {
@@ -222,7 +222,7 @@ import PeerCacheTestTraits
         cluster.handle(.resumed, at: 0)
         try cluster.place([0, 1])
         cluster.run(seconds: 2)
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         #expect(!cluster.pages.contains { $0.to == 1 && $0.modes[ofOther] != nil }, "Nothing of the paused peer may replace a later write.")
         for slot in [ofPaused, ofOther] {
             #expect(cluster.pages.contains { if $0.to == 0, case .replace = $0.modes[slot] { true } else { false } })
@@ -240,10 +240,10 @@ import PeerCacheTestTraits
         cluster.run(seconds: 2) { call in
             if case .pull(let request, _, _) = call.question { request.slots.allSatisfy { owner($0) == ids[call.from] } } else { true }
         }
-        #expect(cluster.machines[2].owedCount == kept + owned)
+        #expect(cluster.machines[2].pendingHandoffCount == kept + owned)
         #expect(cluster.changes.count { $0 == (2, .release(rank: 1)) } == owned, "Caches without replicas would become stale.")
         cluster.run(seconds: 2)
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
     }
 
     @Test func replicaThatMissedWriteIsUnavailableUntilItHasCopiedSlot() throws {
@@ -264,9 +264,9 @@ import PeerCacheTestTraits
         try cluster.place([0, 1])
         cluster.run { !$0.isPull }
         let call = try #require(cluster.calls.first { $0.isPull })
-        #expect(!cluster.machines[1].pageModes(of: call.id).isEmpty)
+        #expect(!cluster.machines[1].batchModes(of: call.id).isEmpty)
         try cluster.place([0, 1])
-        #expect(cluster.machines[1].pageModes(of: call.id).isEmpty)
+        #expect(cluster.machines[1].batchModes(of: call.id).isEmpty)
         cluster.handle(.answered(call.id, .pulled(slots: PullRequest.slotsMax, next: 0, bytes: 1)), at: 1)
         #expect(cluster.servedCount(at: 1) == 0)
     }
@@ -287,7 +287,7 @@ import PeerCacheTestTraits
         cluster.legacy = [0, 1]
         try cluster.place([0, 1, 2])
         cluster.run()
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         let owned = Set(cluster.slots(ownedBy: 2))
         for page in cluster.pages where page.to == 2 {
             #expect(page.slots.allSatisfy { !owned.contains($0) || before.owner(of: $0) == cluster.ids[page.from] })
@@ -297,7 +297,7 @@ import PeerCacheTestTraits
     @Test func lastPeerHasNothingToHandOffWhenItLeaves() throws {
         var cluster = try settled(1, copies: [2])
         try cluster.place([], leaving: [0])
-        #expect(cluster.machines[0].owedCount == 0 && cluster.servedCount(at: 0) == 0)
+        #expect(cluster.machines[0].pendingHandoffCount == 0 && cluster.servedCount(at: 0) == 0)
     }
 
     @Test func unansweredRepairIsRetried() throws {

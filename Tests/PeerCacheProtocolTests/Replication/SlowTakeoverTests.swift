@@ -44,7 +44,7 @@ import PeerCacheTestTraits
             if call.from == 4 { requests += 1 }
             return true
         }
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         // The new peer stores three quarters of the slots.
         let fullBatches = Slot.count * 3 / 4 / PullRequest.slotsMax
         #expect((fullBatches * 9 / 10...fullBatches * 2).contains(requests))

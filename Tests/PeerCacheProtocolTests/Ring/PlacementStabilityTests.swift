@@ -7,7 +7,7 @@ import PeerCacheTestTraits
 /// Tests how many slots move when one peer joins or leaves. Each case removes one member from several random member sets, and the limits
 /// must hold for every set.
 @Suite(.parallel) struct PlacementStabilityTests {
-    struct Bars: Sendable, CustomTestStringConvertible {
+    struct Limits: Sendable, CustomTestStringConvertible {
         var peers: Int
         /// The maximum number of slots that change owners, as a multiple of one peer's fair share.
         var movedMax: Double
@@ -20,16 +20,16 @@ import PeerCacheTestTraits
 
     /// The limits are looser for large clusters. With 100 peers, each has only 164 slots, so even a few displaced slots are noticeable.
     static let bars = [
-        Bars(peers: 3, movedMax: 1.15, promotedMin: 0.99, sets: (8, 40)),
-        Bars(peers: 5, movedMax: 1.15, promotedMin: 0.99, sets: (6, 40)),
-        Bars(peers: 8, movedMax: 1.15, promotedMin: 0.99, sets: (3, 40)),
-        Bars(peers: 16, movedMax: 1.15, promotedMin: 0.99, sets: (2, 40)),
-        Bars(peers: 40, movedMax: 1.5, promotedMin: 0.97, sets: (1, 20)),
-        Bars(peers: 100, movedMax: 1.5, promotedMin: 0.92, sets: (1, 20)),
+        Limits(peers: 3, movedMax: 1.15, promotedMin: 0.99, sets: (8, 40)),
+        Limits(peers: 5, movedMax: 1.15, promotedMin: 0.99, sets: (6, 40)),
+        Limits(peers: 8, movedMax: 1.15, promotedMin: 0.99, sets: (3, 40)),
+        Limits(peers: 16, movedMax: 1.15, promotedMin: 0.99, sets: (2, 40)),
+        Limits(peers: 40, movedMax: 1.5, promotedMin: 0.97, sets: (1, 20)),
+        Limits(peers: 100, movedMax: 1.5, promotedMin: 0.92, sets: (1, 20)),
     ]
 
     @Test(arguments: bars)
-    func oneLeaveOrJoinMovesFewSlots(_ bars: Bars) throws {
+    func oneLeaveOrJoinMovesFewSlots(_ bars: Limits) throws {
         #if DEBUG
         let sets = bars.sets.debug
         #else
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         for set in 1...sets {
             let seed = UInt64(bars.peers * 1000 + set)
             var random = SeededRandom(seed: seed)
-            let members = PlacementMember.drawn(bars.peers, from: &random)
+            let members = PlacementMember.random(bars.peers, from: &random)
             let change = try Change(members, without: members[Int.random(in: members.indices, using: &random)].id, copies: 2)
             #expect(change.moved <= bars.movedMax, "seed \(seed)")
             #expect(change.promoted >= bars.promotedMin, "seed \(seed)")
@@ -48,7 +48,7 @@ import PeerCacheTestTraits
     /// When a joining peer takes over slots, their previous owners remain replicas, so almost no key has to be loaded again.
     @Test func previousOwnersRemainReplicas() throws {
         var random = SeededRandom(seed: 21)
-        let members = PlacementMember.drawn(10, from: &random)
+        let members = PlacementMember.random(10, from: &random)
         let change = try Change(members, without: members[3].id, copies: 2)
         #expect(change.keptByPreviousOwner >= 0.99, "seed 21")
     }
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
     /// With zones, the successor may be in the removed peer's zone. The first replica still keeps the slot, but does not always own it.
     @Test func replicasInOtherZonesKeepTheirSlots() throws {
         var random = SeededRandom(seed: 22)
-        let members = PlacementMember.drawn(9, zones: 3, from: &random)
+        let members = PlacementMember.random(9, zones: 3, from: &random)
         let change = try Change(members, without: members[4].id, copies: 2)
         #expect(change.copyKept >= 0.99, "seed 22")
         #expect(change.moved <= 1.15, "seed 22")
@@ -104,12 +104,13 @@ extension Slot {
 
 extension Placement {
     /// The whole table, slot by slot.
-    var allSeats: [UInt16] { Slot.all.flatMap { peerIndices(of: $0, copies: ranks) } }
+    var allAssignments: [UInt16] { Slot.all.flatMap { peerIndices(of: $0, copies: ranks) } }
 }
 
 extension PlacementMember {
     /// Returns members with random IDs and weights, spread evenly over the zones.
-    static func drawn(_ count: Int, zones: Int = 1, weights: ClosedRange<Int> = 1...1, from random: inout SeededRandom) -> [PlacementMember]
+    static func random(_ count: Int, zones: Int = 1, weights: ClosedRange<Int> = 1...1, from random: inout SeededRandom)
+        -> [PlacementMember]
     {
         (0..<count).map { number in
             let id = PeerID(high: random.next(), low: random.next())

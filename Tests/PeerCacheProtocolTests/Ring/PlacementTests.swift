@@ -18,13 +18,13 @@ import PeerCacheTestTraits
         let seed: UInt64 = 11
         var random = SeededRandom(seed: seed)
         for count in [1, 7, 30] {
-            var members = PlacementMember.drawn(count, zones: 3, weights: 0...4, from: &random)
+            var members = PlacementMember.random(count, zones: 3, weights: 0...4, from: &random)
             let placement = try Placement.build(members: members, digest: 1, ranks: 3)
             for _ in 0..<2 {
                 members.shuffle(using: &random)
                 let other = try Placement.build(members: members + members.prefix(2), digest: 1, ranks: 3)
                 #expect(other.members == placement.members, "seed \(seed), \(count) members")
-                #expect(other.allSeats == placement.allSeats, "seed \(seed), \(count) members")
+                #expect(other.allAssignments == placement.allAssignments, "seed \(seed), \(count) members")
             }
         }
     }
@@ -32,16 +32,16 @@ import PeerCacheTestTraits
     /// Different versions must compute the same placement, so changing this fingerprint breaks rolling updates.
     @Test func placementOfKnownMemberSetNeverChanges() throws {
         var random = SeededRandom(seed: 12)
-        let members = PlacementMember.drawn(20, zones: 3, weights: 1...3, from: &random)
+        let members = PlacementMember.random(20, zones: 3, weights: 1...3, from: &random)
         let placement = try Placement.build(members: members, digest: 1, ranks: 3)
-        let fingerprint = placement.allSeats.withUnsafeBytes { publicHash($0) }
+        let fingerprint = placement.allAssignments.withUnsafeBytes { publicHash($0) }
         #expect(fingerprint == 158_194_794_311_658_420)
     }
 
     @Test(arguments: boundCases)
     func noPeerExceedsTheBoundAtAnyRank(count: Int, ranks: Int) throws {
         var random = SeededRandom(seed: UInt64(count))
-        let members = PlacementMember.drawn(count, from: &random)
+        let members = PlacementMember.random(count, from: &random)
         let placement = try Placement.build(members: members, digest: 1, ranks: ranks)
         for rank in 0..<ranks {
             let counts = placement.slotCounts(rank: rank)
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
     @Test func everySlotHasDistinctPeers() throws {
         var random = SeededRandom(seed: 13)
         for (count, ranks) in [(1, 7), (3, 7), (7, 7), (20, 3)] {
-            let members = PlacementMember.drawn(count, zones: 2, weights: 1...100, from: &random)
+            let members = PlacementMember.random(count, zones: 2, weights: 1...100, from: &random)
             let placement = try Placement.build(members: members, digest: 1, ranks: ranks)
             #expect(placement.ranks == min(count, ranks))
             let repeats = Slot.all.filter { Set(placement.peerIndices(of: $0, copies: ranks)).count < min(count, ranks) }
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
     @Test func lowerRanksDoNotDependOnHowManyAreKept() throws {
         var random = SeededRandom(seed: 14)
         for (count, zones) in [(4, 1), (6, 3)] {
-            let members = PlacementMember.drawn(count, zones: zones, weights: 1...9, from: &random)
+            let members = PlacementMember.random(count, zones: zones, weights: 1...9, from: &random)
             let all = try Placement.build(members: members, digest: 1, ranks: 4)
             for ranks in 1...2 {
                 let fewer = try Placement.build(members: members, digest: 1, ranks: ranks)
@@ -78,7 +78,7 @@ import PeerCacheTestTraits
     @Test(arguments: [(3, 3, 3), (9, 3, 3), (12, 2, 3), (20, 4, 2)])
     func replicasAreInDistinctZones(count: Int, zones: Int, copies: Int) throws {
         var random = SeededRandom(seed: UInt64(count))
-        let members = PlacementMember.drawn(count, zones: zones, from: &random)
+        let members = PlacementMember.random(count, zones: zones, from: &random)
         let placement = try Placement.build(members: members, digest: 1, ranks: copies)
         let zoneOf = placement.members.map { $0.zone.utf8.last }
         let crowded = Slot.all.filter { slot in
@@ -90,11 +90,11 @@ import PeerCacheTestTraits
     /// If one of two zones has a single peer, that peer must replicate every slot, even though this exceeds the load bound.
     @Test func zoneRuleTakesPrecedenceOverLoadBound() throws {
         var random = SeededRandom(seed: 15)
-        var members = PlacementMember.drawn(18, from: &random)
+        var members = PlacementMember.random(18, from: &random)
         members[7].zone = "lonely"
         let placement = try Placement.build(members: members, digest: 1, ranks: 2)
         let lonely = try #require(placement.index(of: members[7].id))
-        let without = Slot.all.filter { !placement.isHolder(lonely, of: $0, copies: 2) }
+        let without = Slot.all.filter { !placement.isReplica(lonely, of: $0, copies: 2) }
         #expect(without.isEmpty)
         let mostOwned = placement.slotCounts(rank: 0).max() ?? 0
         #expect(mostOwned <= (Slot.count * 105 + 1799) / 1800)
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
 
     @Test func ownedSlotsFollowTheWeights() throws {
         var random = SeededRandom(seed: 16)
-        let members = PlacementMember.drawn(9, weights: 0...3, from: &random)
+        let members = PlacementMember.random(9, weights: 0...3, from: &random)
         let placement = try Placement.build(members: members, digest: 1, ranks: 2)
         let total = members.reduce(0) { $0 + $1.weight }
         for rank in 0...1 {
@@ -117,7 +117,7 @@ import PeerCacheTestTraits
     @Test func extremeWeightsDoNotTrap() throws {
         var random = SeededRandom(seed: 17)
         for weights in [[Int.max, .min, -1, 1, 1], [1000, 1, 1, 1], [0, 0], [1, 0]] {
-            var members = PlacementMember.drawn(weights.count, from: &random)
+            var members = PlacementMember.random(weights.count, from: &random)
             for index in members.indices { members[index].weight = weights[index] }
             let placement = try Placement.build(members: members, digest: 1, ranks: 3)
             #expect(placement.ranks == min(3, weights.count { $0 > 0 }))
@@ -127,7 +127,7 @@ import PeerCacheTestTraits
 
     @Test func lookupsAgree() throws {
         var random = SeededRandom(seed: 18)
-        let placement = try Placement.build(members: PlacementMember.drawn(9, from: &random), digest: 77, ranks: 3)
+        let placement = try Placement.build(members: PlacementMember.random(9, from: &random), digest: 77, ranks: 3)
         #expect(placement.digest == 77)
         var heldByFirst = 0
         for slot in Slot.all {
@@ -138,7 +138,7 @@ import PeerCacheTestTraits
                 Issue.record("slot \(slot.index)")
                 return
             }
-            if placement.isHolder(0, of: slot, copies: 2) { heldByFirst += 1 }
+            if placement.isReplica(0, of: slot, copies: 2) { heldByFirst += 1 }
         }
         #expect(heldByFirst == placement.slotsHeld(copies: 2)[0])
         #expect(placement.members.indices.allSatisfy { placement.index(of: placement.members[$0].id) == $0 })
@@ -154,7 +154,7 @@ import PeerCacheTestTraits
             #expect(placement.owner(of: Slot(hash: .max)) == nil)
             #expect(placement.ownerIndex(hash: .max) == nil)
             #expect(placement.peers(of: Slot(hash: .max), copies: 2).isEmpty)
-            #expect(!placement.isHolder(0, of: Slot(hash: 0), copies: 2))
+            #expect(!placement.isReplica(0, of: Slot(hash: 0), copies: 2))
         }
     }
 

@@ -97,8 +97,8 @@ import PeerCacheTestTraits
         #expect(names(Accusation.Step.self) == "accuse 0, vote 1, objection 2")
         #expect(names(WireEntry.Kind.self) == "value 0, tombstone 1, deferred 2")
         let flags: [RequestFlags] = [
-            .fallback, .tombstone, .fill, .gathering, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-            .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere, .readOnly,
+            .fallback, .tombstone, .fill, .transfer, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
+            .keepExpiry, .updateLock, .tags, .mayLoad, .keepTags, .fromRegion, .readOnly,
         ]
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30])
     }

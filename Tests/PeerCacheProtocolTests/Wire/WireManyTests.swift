@@ -26,7 +26,7 @@ import PeerCacheTestTraits
     private struct Item: Equatable {
         var index: Int
         var value: [UInt8]?
-        var life: WireItem.Life?
+        var life: WireItem.NearCacheMetadata?
     }
 
     private func block(_ items: [Item]) -> [UInt8] {
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
 
     private func items(_ bytes: [UInt8]) -> [Item] {
         bytes.withUnsafeBytes { raw in
-            WireItems(raw).map { item in Item(index: item.index, value: item.value.map { Array(bytes[$0]) }, life: item.life) }
+            WireItems(raw).map { item in Item(index: item.index, value: item.value.map { Array(bytes[$0]) }, life: item.metadata) }
         }
     }
 

@@ -33,7 +33,7 @@ import PeerCacheTestTraits
         try await withPorts(3) { _, ports in
             try await withClients(3, of: ports) { index, client in
                 try await client.check(["WATCH k\(index)": "+OK|", "SET k\(index) 1": "+OK|", "DEL k\(index)": ":1|"])
-                #expect(try await client.transaction("UNWATCH", "SET a 1", "SET b 1") == .noList)
+                #expect(try await client.transaction("UNWATCH", "SET a 1", "SET b 1") == .nullList)
                 try await client.expect("EXISTS a b", .integer(0))
             }
         }
@@ -44,7 +44,7 @@ import PeerCacheTestTraits
             try await withClients(6, of: ports) { index, client in
                 for _ in 0..<30 {
                     guard index < 3 else {
-                        #expect(try await !client.ask("INCR a").isError)
+                        #expect(try await !client.execute("INCR a").isError)
                         try await client.expect("SET b 0", .ok)
                         continue
                     }
@@ -69,12 +69,12 @@ import PeerCacheTestTraits
                 var latest = 0
                 while isWriting.withLock({ $0 }) {
                     if index < 3 {
-                        let values = numbers(try await client.ask("MGET " + keys.joined(separator: " ")))
+                        let values = numbers(try await client.execute("MGET " + keys.joined(separator: " ")))
                         #expect(Set(values).count == 1, "\(values)")
                         continue
                     }
                     for key in keys {
-                        let value = number(try await client.ask("GET \(key)"))
+                        let value = number(try await client.execute("GET \(key)"))
                         #expect(value >= latest)
                         latest = value
                     }
@@ -91,8 +91,10 @@ import PeerCacheTestTraits
             let wins = Lock(0)
             try await withClients(6, of: ports) { index, client in
                 for round in 0..<20 {
-                    if try await client.ask("RENAME source\(round) target\(round)-\(index)") == .ok { wins.withLock { $0 += 1 } }
-                    if try await client.ask("MSETNX own\(round)-\(index) 1 shared\(round) 1") == .integer(1) { wins.withLock { $0 += 1 } }
+                    if try await client.execute("RENAME source\(round) target\(round)-\(index)") == .ok { wins.withLock { $0 += 1 } }
+                    if try await client.execute("MSETNX own\(round)-\(index) 1 shared\(round) 1") == .integer(1) {
+                        wins.withLock { $0 += 1 }
+                    }
                 }
             }
             #expect(wins.withLock { $0 } == 40)
@@ -103,7 +105,7 @@ import PeerCacheTestTraits
     @Test func rejectedCommandsWriteNothing() async throws {
         try await withPorts(1) { _, ports in
             try await withClients(1, of: ports) { _, client async throws in
-                #expect(try await client.ask("MSET a 1 \(String(repeating: "k", count: 1025)) 1").isError)
+                #expect(try await client.execute("MSET a 1 \(String(repeating: "k", count: 1025)) 1").isError)
                 #expect(try await client.transaction("SET a 1", "DBSIZE").isError)
                 #expect(try await client.transaction("PING", "DBSIZE") == .list([.status("PONG"), .integer(0)]))
             }
@@ -132,10 +134,10 @@ import PeerCacheTestTraits
                 var successes = 0
                 while successes < 10 {
                     try await client.expect("WATCH k", .ok)
-                    let next = number(try await client.ask("GET k")) + 1
+                    let next = number(try await client.execute("GET k")) + 1
                     let reply = try await client.transaction("EVAL \"return redis.call('SET', KEYS[1], ARGV[1])\" 1 k \(next)")
                     try #require(!reply.isError)
-                    if reply != .noList { successes += 1 }
+                    if reply != .nullList { successes += 1 }
                 }
             }
             try await withClients(1, of: ports) { try await $1.expect("GET k", .string("60")) }

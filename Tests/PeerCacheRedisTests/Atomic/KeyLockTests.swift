@@ -100,7 +100,7 @@ import PeerCacheTestTraits
 
     @Test func unlockAbortsALockRequestThatIsStillBeingServed() async throws {
         try await withPorts(2) { peers, _ in
-            let cache = ByteCache(peers[0], "zero").core, owner = ByteCache(peers[1], "zero").core
+            let cache = ByteCache(peers[0], "zero").cache, owner = ByteCache(peers[1], "zero").cache
             let owned = keys.map(cache.key).filter { cache.cluster.table.routing.owner($0.hash) == owner.cluster.me }
             try #require(owned.count >= 3)
             let connection = try #require(cache.cluster.directory.connection(to: owner.cluster.me)), token = KeyLock.makeToken()
@@ -116,7 +116,7 @@ import PeerCacheTestTraits
             try await eventually("the first key is locked") { queue.isLocked(owned[0].bytes, by: token) }
             post(isLock: false, owned.dropFirst(2) + [owned[0]])
             try await eventually("the first key is released") { queue.isFree(owned[0].bytes) }
-            queue.end(owned[1].bytes, blocker.token)
+            queue.release(owned[1].bytes, blocker.token)
             // The pause gives the request time to lock the other keys.
             try await Task.sleep(for: .milliseconds(200))
             #expect(owned.dropFirst(2).allSatisfy { queue.isFree($0.bytes) })

@@ -16,7 +16,7 @@ import PeerCacheTestTraits
 
     private let names = (0..<24).map { "k\($0)" }
 
-    private func bePatient(_ configuration: inout CachePeerConfiguration) { configuration.requestTimeout = .seconds(20) }
+    private func useLongTimeout(_ configuration: inout CachePeerConfiguration) { configuration.requestTimeout = .seconds(20) }
 
     /// Stops the last peer or adds a new one, and runs `body` once the first peer has the new placement.
     private func perform(_ change: Change, _ peers: [CachePeer], _ options: CacheOptions, then body: () async throws -> Void) async throws {
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
             switch change {
             case .stop: await peers[2].stop()
             case .join:
-                let joiner = try makeNode(joining: peers[0], options: options, configure: bePatient).peer
+                let joiner = try makeNode(joining: peers[0], options: options, configure: useLongTimeout).peer
                 group.addTask { try await joiner.run() }
                 try await eventually("the peer has joined") { peers[0].snapshot().memberCount == 4 && joiner.readiness.isReady }
             }
@@ -35,7 +35,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: Change.allCases, [false, true]) func keysStayLockedUntilTheyAreWritten(change: Change, isStrict: Bool) async throws {
         let options = isStrict ? CacheOptions.strict : .init(), keys = names.map { Array($0.utf8) }
-        try await withPorts(3, options: options, configure: bePatient) { peers, ports in
+        try await withPorts(3, options: options, configure: useLongTimeout) { peers, ports in
             for peer in peers { peer.engine.writes.gate.timeouts.withLock { $0 = .init(idle: .max, total: .max) } }
             let deadline = ClusterClock.monotonicNanoseconds + 30_000_000_000, cache = ByteCache(peers[0], "zero")
             let locked = try #require(
@@ -61,7 +61,7 @@ import PeerCacheTestTraits
 
     /// Each case disables one of the two timeouts. The locks' lease is longer than the time that the test waits for the join.
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
-        try await withPorts(3, configure: bePatient) { peers, ports in
+        try await withPorts(3, configure: useLongTimeout) { peers, ports in
             for peer in peers {
                 peer.engine.writes.gate.timeouts.withLock { $0 = usesTotalTimeout ? .init(idle: .max, total: 1) : .init(total: .max) }
             }
@@ -71,7 +71,7 @@ import PeerCacheTestTraits
                 try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
             #expect(!locked.mayHaveExpiredEarly)
             try await perform(.join, peers, .init()) {
-                try await eventually("the locks have expired") { peers.allSatisfy { !ByteCache($0, "zero").core.updateQueue.hasLocks } }
+                try await eventually("the locks have expired") { peers.allSatisfy { !ByteCache($0, "zero").cache.updateQueue.hasLocks } }
                 if !usesTotalTimeout { #expect(locked.mayHaveExpiredEarly) }
                 for key in keys { try await locked.write(.store(ByteBuffer(string: "new"), ttl: nil), to: key) }
                 try await withClients(1, of: ports) { _, client in
@@ -82,7 +82,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: Change.allCases) func transfersKeepTheirSum(change: Change) async throws {
-        try await withPorts(3, configure: bePatient) { peers, ports in
+        try await withPorts(3, configure: useLongTimeout) { peers, ports in
             let isRunning = Lock(true), transfers = Lock(0)
             @Sendable func waitForTransfers() async throws {
                 let target = transfers.withLock { $0 } + 20
@@ -121,7 +121,7 @@ import PeerCacheTestTraits
     }
 
     private func expectZeroSum(_ client: RespClient) async throws {
-        let reply = try await client.ask("MGET " + names.joined(separator: " "))
+        let reply = try await client.execute("MGET " + names.joined(separator: " "))
         guard case .list(let values) = reply else {
             Issue.record("\(reply)")
             return
@@ -140,7 +140,7 @@ import PeerCacheTestTraits
             try await eventually("the port listens") { port.address != nil }
             try await RespClient.connected(to: port.address) { client in
                 try await client.write(["MSET"] + (0..<count).flatMap { ["k\($0)", "1"] })
-                try await eventually("the writes have begun") { cache.core.counters.value(.sets) > 0 }
+                try await eventually("the writes have begun") { cache.cache.counters.value(.sets) > 0 }
             }
             await services.triggerGracefulShutdown()
             try await stopped

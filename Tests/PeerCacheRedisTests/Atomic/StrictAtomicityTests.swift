@@ -19,7 +19,7 @@ import PeerCacheTestTraits
                     // If the read does not return the written value, a transaction must have read that value before overwriting it.
                     for round in 0..<40 {
                         try await client.expect("SET a\(index) \(round)", .ok)
-                        let value = try await client.ask("GET a\(index)")
+                        let value = try await client.execute("GET a\(index)")
                         if value == .string("\(round)") { continue }
                         try await eventually("a transaction has read \(round)", seconds: 5) {
                             replaced.withLock { $0.contains(.list([.integer(Int64(index)), .string("\(round)")])) }
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
             try await withClients(1, of: ports) { _, client async throws in
                 try await client.expect("MSET a 1 b 1", .ok)
                 for command in ["DEL a b", "RENAME a c", "MSETNX c 1 d 1", "WATCH a"] {
-                    #expect(try await client.ask(command).isError, "\(command)")
+                    #expect(try await client.execute(command).isError, "\(command)")
                 }
                 try await client.expect("UNWATCH", .ok)
                 #expect(try await client.transaction("SET a 2", "INCR b").isError)
@@ -69,8 +69,8 @@ import PeerCacheTestTraits
         let keys = (0..<12).map { "k\($0)" }
         try await withPorts(3, options: .strict) { peers, ports in
             // The second peer can still reach the third, so the third remains a member and keeps its keys.
-            peers[0].cutOff(from: [try #require(peers[2].address)])
-            peers[2].cutOff(from: [try #require(peers[0].address)])
+            peers[0].partition(from: [try #require(peers[2].address)])
+            peers[2].partition(from: [try #require(peers[0].address)])
             try await withClients(1, of: ports) { _, client in
                 for key in keys { try await client.check(["SET \(key) 1": "+OK|", "GET \(key)": "$1|1|"]) }
                 try await client.expect("MSET " + keys.map { "\($0) 2" }.joined(separator: " "), .ok)
@@ -81,7 +81,7 @@ import PeerCacheTestTraits
 
     @Test func readOfARepeatedKeyWaitsForAMajorityOfVoters() async throws {
         try await withPorts(3, options: .strict) { peers, _ in
-            let key = Array("k".utf8), isReleased = Lock(false), queues = peers.dropFirst().map { ByteCache($0, "zero").core.updateQueue }
+            let key = Array("k".utf8), isReleased = Lock(false), queues = peers.dropFirst().map { ByteCache($0, "zero").cache.updateQueue }
             let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 60_000_000_000)
             for queue in queues { #expect(await queue.acquire(key, lock)) }
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -92,7 +92,7 @@ import PeerCacheTestTraits
                 // The pause gives a faulty read the chance to return too early.
                 try await Task.sleep(for: .milliseconds(200))
                 isReleased.withLock { $0 = true }
-                for queue in queues { queue.end(key, lock.token) }
+                for queue in queues { queue.release(key, lock.token) }
                 try await group.waitForAll()
             }
         }
@@ -125,7 +125,7 @@ import PeerCacheTestTraits
                 try await client.expect("SET a 1", .ok)
                 try await client.expect("MGET a b c", .list([.string("1"), .null, .null]))
             }
-            let core = ByteCache(peers[0], "zero").core
+            let core = ByteCache(peers[0], "zero").cache
             let hits = core.counters.value(.ownHits) + core.counters.value(.peerHits), misses = core.counters.misses
             #expect(hits == 1 && misses == 2)
         }

@@ -7,9 +7,9 @@ import PeerCacheTestTraits
 
 /// Tests commands by checking their exact replies. The expected replies are those of Redis 7.2 unless a comment says otherwise.
 @Suite(.realTime) struct CommandTests {
-    private func check(_ steps: KeyValuePairs<String, String>, _ conversation: Conversation? = nil) throws {
-        let conversation = try conversation ?? Conversation()
-        for (command, reply) in steps { #expect(try conversation.ask(command) == reply, "\(command)") }
+    private func check(_ steps: KeyValuePairs<String, String>, _ conversation: EmbeddedRedisClient? = nil) throws {
+        let conversation = try conversation ?? EmbeddedRedisClient()
+        for (command, reply) in steps { #expect(try conversation.execute(command) == reply, "\(command)") }
     }
 
     @Test func stringCommandsMatchRedis() throws {
@@ -186,7 +186,7 @@ import PeerCacheTestTraits
     }
 
     @Test func commandsRequireAuthenticationWhenPasswordIsSet() throws {
-        let conversation = try Conversation(password: "sesame")
+        let conversation = try EmbeddedRedisClient(password: "sesame")
         try check(
             [
                 "GET k": "-NOAUTH Authentication required.|", "FOO": "-NOAUTH Authentication required.|",
@@ -195,11 +195,11 @@ import PeerCacheTestTraits
                 "GET k": "$-1|",
                 "RESET": "+RESET|", "GET k": "-NOAUTH Authentication required.|", "AUTH default sesame": "+OK|", "GET k": "$-1|",
             ], conversation)
-        let other = try Conversation(password: "sesame")
-        #expect(try other.ask("HELLO 3").hasPrefix("-NOAUTH HELLO must be called"))
-        #expect(try other.ask("HELLO 3 AUTH default sesame").hasPrefix("%7|"))
+        let other = try EmbeddedRedisClient(password: "sesame")
+        #expect(try other.execute("HELLO 3").hasPrefix("-NOAUTH HELLO must be called"))
+        #expect(try other.execute("HELLO 3 AUTH default sesame").hasPrefix("%7|"))
         // An unauthenticated client may only send small commands.
-        let stranger = try Conversation(password: "sesame")
+        let stranger = try EmbeddedRedisClient(password: "sesame")
         #expect(try stranger.send("*11\r\n") == "-ERR Protocol error: unauthenticated multibulk length\r\n")
         #expect(!stranger.isOpen)
     }
@@ -213,69 +213,70 @@ import PeerCacheTestTraits
             "EVALSHA 00 0": "-NOSCRIPT No matching script. Please use EVAL.|",
 
         ])
-        let page = try Conversation()
+        let page = try EmbeddedRedisClient()
         #expect(try page.send("POST / HTTP/1.1\r\nHost: a\r\n\r\nSET k v\r\n") == "")
         #expect(!page.isOpen)
-        let other = try Conversation()
+        let other = try EmbeddedRedisClient()
         #expect(try other.send("GET / HTTP/1.1\r\nHost: a\r\n\r\nSET k v\r\n") == "-ERR wrong number of arguments for 'get' command\r\n")
         #expect(!other.isOpen)
     }
 
     @Test func knownScriptRunsThroughEvalAndEvalsha() throws {
-        let conversation = try Conversation()
+        let conversation = try EmbeddedRedisClient()
         let release = "if redis.call('get', KEYS[1]) == ARGV[1]\nthen return redis.call('del', KEYS[1]) else return 0 end"
-        #expect(try conversation.ask("SET lock me") == "+OK|")
+        #expect(try conversation.execute("SET lock me") == "+OK|")
         #expect(try conversation.ask(["EVAL", release, "1", "lock", "you"]) == ":0|")
         let digest = Script.digest(release.utf8)
-        #expect(try conversation.ask("SCRIPT EXISTS \(digest) 00") == "*2|:1|:0|")
-        #expect(try conversation.ask("EVALSHA \(digest) 1 lock me") == ":1|")
-        #expect(try conversation.ask("EXISTS lock") == ":0|")
+        #expect(try conversation.execute("SCRIPT EXISTS \(digest) 00") == "*2|:1|:0|")
+        #expect(try conversation.execute("EVALSHA \(digest) 1 lock me") == ":1|")
+        #expect(try conversation.execute("EXISTS lock") == ":0|")
     }
 
     /// An oversized value returns an error and removes the old value. The connection stays open.
     @Test func oversizedArgumentsAreRejectedWithoutDisconnecting() throws {
         var limits = ServerLimits()
         (limits.valueBytesMax, limits.valueLimit) = (64 << 10, "the limit is 65536")
-        let conversation = try Conversation(limits: limits), long = String(repeating: "v", count: 64 << 10 + 1)
-        #expect(try conversation.ask("SET k v") == "+OK|")
+        let conversation = try EmbeddedRedisClient(limits: limits), long = String(repeating: "v", count: 64 << 10 + 1)
+        #expect(try conversation.execute("SET k v") == "+OK|")
         #expect(
             try conversation.ask(["SET", "k", long])
                 == "-ERR an argument is \(long.utf8.count) bytes; the limit is 65536|")
-        #expect(try conversation.ask("GET k") == "$-1|")
+        #expect(try conversation.execute("GET k") == "$-1|")
         let key = String(repeating: "k", count: 1025)
         #expect(try conversation.ask(["GET", key]) == "$-1|")
         #expect(try conversation.ask(["SET", key, "v"]) == "-ERR the key is 1025 bytes; the limit is 1024|")
         #expect(
             try conversation.ask(["MGET"] + [String](repeating: "k", count: 100_000)).hasPrefix("-ERR the command has too many arguments"))
-        #expect(try conversation.ask("PING") == "+PONG|")
+        #expect(try conversation.execute("PING") == "+PONG|")
     }
 
     /// A list, set or sorted set is left unchanged when a new element would exceed the size limit, whereas a hash is removed.
     @Test func oversizedWriteKeepsListsAndSetsButRemovesHashes() throws {
         var limits = ServerLimits()
         (limits.valueBytesMax, limits.valueLimit) = (64 << 10, "the limit is 65536")
-        let conversation = try Conversation(limits: limits), one = String(repeating: "a", count: 40_000), other = "b" + one
+        let conversation = try EmbeddedRedisClient(limits: limits), one = String(repeating: "a", count: 40_000), other = "b" + one
         for (command, life) in [(["RPUSH", "l"], "TTL l"), (["SADD", "s"], "TTL s"), (["ZADD", "z", "1"], "TTL z")] {
             #expect(try conversation.ask(command + [one]) == ":1|")
             let refusal = try conversation.ask(command + [other])
             #expect(refusal.hasPrefix("-ERR the value would be 80") && refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
-            // Check with `TTL`, because a large collection is read in a task, which `Conversation` does not wait for.
-            #expect(try conversation.ask(life) == ":-1|")
+            // Check with `TTL`, because a large collection is read in a task, which `EmbeddedRedisClient` does not wait for.
+            #expect(try conversation.execute(life) == ":-1|")
         }
         #expect(try conversation.ask(["HSET", "h", "a", one]) == ":1|")
         #expect(try conversation.ask(["HSET", "h", "b", one]).hasPrefix("-ERR the value would be 80"))
-        #expect(try conversation.ask("EXISTS h") == ":0|")
+        #expect(try conversation.execute("EXISTS h") == ":0|")
     }
 
     @Test func saddOfExistingMembersDoesNotWrite() throws {
-        let store = MemoryStore(), conversation = try Conversation(RedisServer(databases: [.init(name: "0", store: store)], password: nil))
+        let store = MemoryStore(),
+            conversation = try EmbeddedRedisClient(RedisServer(databases: [.init(name: "0", store: store)], password: nil))
         try check(["SADD s a b": ":2|", "SADD s b a": ":0|"], conversation)
         #expect(store.writeCount == 1)
     }
 
     /// Each member must be found through the index, because a linear search would exceed the time limit.
     @Test(.timeLimit(.minutes(1))) func zaddOfManyUnchangedMembersIsFast() throws {
-        let conversation = try Conversation(), members = (0..<30_000).flatMap { ["1", "m\($0)"] }
+        let conversation = try EmbeddedRedisClient(), members = (0..<30_000).flatMap { ["1", "m\($0)"] }
         #expect(try conversation.ask(["ZADD", "z"] + members) == ":30000|")
         #expect(try conversation.ask(["ZADD", "z"] + members) == ":0|")
     }
@@ -287,13 +288,13 @@ import PeerCacheTestTraits
             #expect(CommandTable.all.find(command.name.lowercased())?.name == command.name)
             #expect(command.arity != 0 && !command.summary.isEmpty)
             #expect(command.keys.step == 0 || command.keys.first == 1)
-            #expect(!Refusals.all.contains { $0.value.contains(command.name) })
+            #expect(!UnsupportedCommands.all.contains { $0.value.contains(command.name) })
         }
-        let conversation = try Conversation()
-        #expect(try conversation.ask("COMMAND COUNT") == ":\(commands.count)|")
-        #expect(try conversation.ask("COMMAND INFO get") == "*1|*10|$3|get|:2|*2|+readonly|+fast|:1|:1|:1|*0|*0|*0|*0|")
-        #expect(try conversation.ask("COMMAND GETKEYS MSET a 1 b 2") == "*2|$1|a|$1|b|")
-        #expect(try conversation.ask("COMMAND DOCS get").hasPrefix("*2|$3|get|*4|$7|summary|"))
+        let conversation = try EmbeddedRedisClient()
+        #expect(try conversation.execute("COMMAND COUNT") == ":\(commands.count)|")
+        #expect(try conversation.execute("COMMAND INFO get") == "*1|*10|$3|get|:2|*2|+readonly|+fast|:1|:1|:1|*0|*0|*0|*0|")
+        #expect(try conversation.execute("COMMAND GETKEYS MSET a 1 b 2") == "*2|$1|a|$1|b|")
+        #expect(try conversation.execute("COMMAND DOCS get").hasPrefix("*2|$3|get|*4|$7|summary|"))
     }
     @Test func manualListsAllCommands() throws {
         let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../..").standardized

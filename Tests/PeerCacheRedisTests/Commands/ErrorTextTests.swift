@@ -4,7 +4,7 @@ import PeerCacheTestTraits
 /// Tests the error messages that echo client input.
 @Suite(.realTime) struct ErrorTextTests {
     @Test(arguments: [[], ["CLIENT"]]) func unknownNameWithCombiningMarksIsTruncated(prefix: [String]) throws {
-        let reply = try Conversation().ask(prefix + ["x" + String(repeating: "\u{301}", count: 5000)])
+        let reply = try EmbeddedRedisClient().ask(prefix + ["x" + String(repeating: "\u{301}", count: 5000)])
         #expect(reply.hasPrefix("-ERR unknown") && reply.utf8.count < 1000)
     }
 }

@@ -194,7 +194,7 @@ import PeerCacheTestTraits
         let reply = await AtomicRunner.run(run.command, on: server)
         if case .error(let text) = reply { #expect(text.contains(error), "\(text)") } else { #expect(error == "", "\(reply)") }
         // The interpreter pool must still work for the next script.
-        #expect(server.luaStates.problem(in: Script(Array("return 1".utf8))) == nil)
+        #expect(server.luaStates.compilationError(in: Script(Array("return 1".utf8))) == nil)
     }
 
     @Test func evalshaRunsLoadedScripts() async throws {

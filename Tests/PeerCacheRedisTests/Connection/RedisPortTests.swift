@@ -83,7 +83,7 @@ import PeerCacheTestTraits
                 for address in ports.map(\.address) {
                     group.addTask {
                         try await RespClient.connected(to: address) { client in
-                            for number in 0..<300 { _ = try await client.ask("INCR n\(number % 6)") }
+                            for number in 0..<300 { _ = try await client.execute("INCR n\(number % 6)") }
                         }
                     }
                 }
@@ -155,7 +155,7 @@ import PeerCacheTestTraits
                 try await first.expect("PING", .status("PONG"))
                 try await RespClient.connected(to: ports[0].address) { second in
                     try await second.expectReply(.error("ERR max number of clients reached"))
-                    await #expect(throws: RespClient.Ended.self) { try await second.reply() }
+                    await #expect(throws: RespClient.ConnectionClosed.self) { try await second.reply() }
                 }
                 try await first.expect("PING", .status("PONG"))
             }

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
             try await client.expect("EXEC", .error("EXECABORT Transaction discarded because of previous errors."))
             try await client.expect("GET a", .null)
             try await client.expect("SELECT 0", .ok)
-            for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c"] { _ = try await client.ask(command) }
+            for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c"] { _ = try await client.execute(command) }
             try await client.expect("EXEC", .list([.ok, .integer(1), .integer(3), .status("PONG"), .null]))
             try await client.expect("TTL a", .integer(60))
             try await client.expect("EXEC", .error("ERR EXEC without MULTI"))
@@ -48,11 +48,11 @@ import PeerCacheTestTraits
             try await withMemoryPort(server) { other in
                 try await one.check(["SET k 1": "+OK|", "WATCH k x": "+OK|", "MULTI": "+OK|", "INCR k": "+QUEUED|", "EXEC": "*1|:2|"])
                 for write in ["SET k 5", "DEL k", "EXPIRE k 100", "SET x 1"] {
-                    _ = try await one.ask("DEL x")
+                    _ = try await one.execute("DEL x")
                     try await one.check(["SET k 1": "+OK|", "WATCH k x": "+OK|", "GET k": "$1|1|"])
-                    _ = try await other.ask(write)
+                    _ = try await other.execute(write)
                     try await one.check(["MULTI": "+OK|", "SET k mine": "+QUEUED|", "EXEC": "*-1|"])
-                    #expect(try await one.ask("GET k") != .string("mine"), "\(write)")
+                    #expect(try await one.execute("GET k") != .string("mine"), "\(write)")
                 }
                 // After `UNWATCH` or `DISCARD`, a write no longer aborts the next transaction.
                 try await one.check([
@@ -106,9 +106,9 @@ import PeerCacheTestTraits
     @Test func maximumExpiryDoesNotOverflowInTransaction() async throws {
         try await withMemoryPort { client in
             for command in ["SET k v", "MULTI", "PEXPIREAT k 9223372036854775807", "EXPIRETIME k", "PEXPIRETIME k", "TTL k"] {
-                _ = try await client.ask(command)
+                _ = try await client.execute(command)
             }
-            guard case .list(let replies) = try await client.ask("EXEC") else { Issue.record("no list"); return }
+            guard case .list(let replies) = try await client.execute("EXEC") else { Issue.record("no list"); return }
             #expect(replies.count == 4 && replies.allSatisfy { if case .integer(let number) = $0 { number > 0 } else { false } })
         }
     }
@@ -247,7 +247,7 @@ import PeerCacheTestTraits
             try await client.expect(
                 "CONFIG SET a b", .error("ERR only CONFIG GET is supported. PeerCache is configured by the program that runs it"))
             try await client.expect("CONFIG GET databases", .list([.string("databases"), .string("2")]))
-            guard case .bytes(let info) = try await client.ask("INFO server replication") else {
+            guard case .bytes(let info) = try await client.execute("INFO server replication") else {
                 Issue.record("no text")
                 return
             }

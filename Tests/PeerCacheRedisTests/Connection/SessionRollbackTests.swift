@@ -11,7 +11,7 @@ import Testing
             try await client.check(["WATCH k": "+OK|", "SET k zero": "+OK|", "MULTI": "+OK|", "SELECT 1": "+QUEUED|"])
             // The read is pipelined, so it arrives before the outcome of the transaction is known.
             try await client.send("EXEC\r\nGET k\r\n")
-            try await client.expectReply(.noList)
+            try await client.expectReply(.nullList)
             try await client.expectReply(.string("zero"))
         }
     }

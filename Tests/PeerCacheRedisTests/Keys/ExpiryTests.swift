@@ -15,7 +15,7 @@ import PeerCacheTestTraits
                 for round in 0..<5 {
                     let key = "k\(index)-\(round)", began = ContinuousClock.now
                     try await client.expect("SET \(key) 1 NX PX 50", .ok)
-                    try await eventually("the key expires") { try await client.ask("SET \(key) 1 NX") == .ok }
+                    try await eventually("the key expires") { try await client.execute("SET \(key) 1 NX") == .ok }
                     // A slow machine can only increase this duration, so the check is not flaky.
                     #expect(began.duration(to: .now) >= .milliseconds(50))
                 }
@@ -27,7 +27,7 @@ import PeerCacheTestTraits
         try await withPorts(peers, options: CacheOptions(ttl: .seconds(3600))) { _, ports in
             try await withClients(1, of: ports) { _, client in
                 func expectTTL(_ key: String, _ seconds: Int64) async throws {
-                    guard case .integer(let ttl) = try await client.ask("TTL \(key)") else { throw RespClient.Ended() }
+                    guard case .integer(let ttl) = try await client.execute("TTL \(key)") else { throw RespClient.ConnectionClosed() }
                     #expect(seconds - 30...seconds ~= ttl, "\(key)")
                 }
                 for key in (0..<6).map({ "k\($0)" }) {
@@ -55,7 +55,7 @@ import PeerCacheTestTraits
     /// A counter with a long expiry is written every 50 ms while its remaining TTL drops from above the default TTL to below it.
     @Test func explicitExpiryIsNeverMistakenForDefault() {
         let policy = ExpiryPolicy(defaultTTL: .seconds(10)), value = ByteBuffer(string: "1")
-        var held = ByteCache.Held(value: value, ttl: .seconds(20))
+        var held = ByteCache.Entry(value: value, ttl: .seconds(20))
         for step in 1..<400 {
             let now = Stamp(clock: UInt64(step * 50) << 16, origin: 0), left = Duration.milliseconds(20_000 - step * 50)
             held.ttl = left

@@ -22,7 +22,7 @@ import PeerCacheTestTraits
             (.string("0123456789"), "$10\r\n0123456789\r\n", "$10\r\n0123456789\r\n"),
             (.text("ab"), "$2\r\nab\r\n", "=6\r\ntxt:ab\r\n"),
             (.null, "$-1\r\n", "_\r\n"),
-            (.noList, "*-1\r\n", "_\r\n"),
+            (.nullList, "*-1\r\n", "_\r\n"),
             (.list([.null, .integer(1)]), "*2\r\n$-1\r\n:1\r\n", "*2\r\n_\r\n:1\r\n"),
             (.map([.string("a"), .integer(1)]), "*2\r\n$1\r\na\r\n:1\r\n", "%1\r\n$1\r\na\r\n:1\r\n"),
         ]

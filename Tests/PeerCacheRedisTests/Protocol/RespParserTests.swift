@@ -20,7 +20,7 @@ import PeerCacheTestTraits
                     let command = parser.command
                     found.append(
                         command.problem.map { "\($0)" }
-                            ?? (0..<command.count).map { command.isMissing($0) ? "<\(command.byteCount($0))>" : command.text($0) }
+                            ?? (0..<command.count).map { command.isDiscarded($0) ? "<\(command.byteCount($0))>" : command.text($0) }
                             .joined(separator: ","))
                 }
             } catch { return found + ["error: \(error.reason)"] }
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
         #expect(parse("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$11\r\n\(long)\r\n" + ping, limits: limits) == ["SET,k,<11>", "PING"])
         #expect(parse("*5\r\n" + String(repeating: "$1\r\nk\r\n", count: 5) + ping, limits: limits) == ["tooManyArguments", "PING"])
         #expect(parse("*4\r\n" + String(repeating: "$10\r\n0123456789\r\n", count: 4) + ping, limits: limits) == ["tooLong", "PING"])
-        limits.isFinal = true
+        limits.disconnectsOnViolation = true
         #expect(parse("*5\r\n", limits: limits) == ["error: unauthenticated multibulk length"])
         #expect(parse("*1\r\n$11\r\n", limits: limits) == ["error: unauthenticated bulk length"])
     }

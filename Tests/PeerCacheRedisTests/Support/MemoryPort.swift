@@ -15,7 +15,7 @@ func withMemoryPort(_ server: RedisServer? = nil, _ body: (RespClient) async thr
     let listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
         .childChannelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
-                let id = Int64(server.connectionsEver.wrappingAdd(1, ordering: .relaxed).newValue)
+                let id = Int64(server.totalConnections.wrappingAdd(1, ordering: .relaxed).newValue)
                 let session = Session(id: id, address: "", isAuthenticated: true)
                 server.clients.withLock { $0[id] = session }
                 channel.closeFuture.whenComplete { _ in server.clients.withLock { $0[id] = nil } }

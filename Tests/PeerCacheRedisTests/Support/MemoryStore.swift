@@ -8,7 +8,7 @@ import Synchronization
 
 /// An in-memory `KeyStore` for tests that need no peer. Its keys never expire, and some special key names inject delays and failures.
 final class MemoryStore: KeyStore {
-    private let values = Lock([[UInt8]: HeldValue]())
+    private let values = Lock([[UInt8]: StoredValue]())
     private let writes = Atomic<UInt64>(0)
     var writeCount: UInt64 { writes.load(ordering: .relaxed) }
     struct Failure: Error {}
@@ -23,7 +23,7 @@ final class MemoryStore: KeyStore {
     /// Simulates an owner with a lower value size limit than the port's peer. A change to a larger value fails.
     let valueBytesMax = Atomic(Int.max)
     let cursorEnd = 100
-    let loads = false
+    let hasLoader = false
     /// Whether the store answers synchronously, as it would if the local peer owned the keys.
     let isOwner: Bool
 
@@ -34,12 +34,12 @@ final class MemoryStore: KeyStore {
         (self.isOwner, self.supportsLocks, self.isStrict) = (isOwner, supportsLocks, isStrict)
     }
 
-    private func held(_ value: ByteBuffer, _ ttl: Duration?) -> HeldValue {
-        HeldValue(value: value, ttl: ttl, stamp: Stamp(clock: writes.wrappingAdd(1, ordering: .relaxed).newValue, origin: 0))
+    private func held(_ value: ByteBuffer, _ ttl: Duration?) -> StoredValue {
+        StoredValue(value: value, ttl: ttl, stamp: Stamp(clock: writes.wrappingAdd(1, ordering: .relaxed).newValue, origin: 0))
     }
 
     /// Reading the key `slow` takes 50 ms.
-    func get(_ key: [UInt8]) async throws -> HeldValue? {
+    func get(_ key: [UInt8]) async throws -> StoredValue? {
         reads.wrappingAdd(1, ordering: .relaxed)
         recordOperation()
         if key == Array("slow".utf8) { try await Task.sleep(for: .milliseconds(50)) }
@@ -76,14 +76,14 @@ final class MemoryStore: KeyStore {
 
     func removeAll() async throws { values.withLock { $0 = [:] } }
 
-    func change<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {
+    func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         recordOperation()
         if key == Array("slow".utf8) { try await Task.sleep(for: .milliseconds(50)) }
         if fails.load(ordering: .relaxed) { throw Failure() }
         return try changed(key, decide)
     }
 
-    private func changed<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) throws -> Result {
+    private func changed<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) throws -> Result {
         try values.withLock { values in
             let (change, result) = try decide(values[key])
             if change.value?.readableBytes ?? 0 > valueBytesMax.load(ordering: .relaxed) {
@@ -133,7 +133,7 @@ final class MemoryStore: KeyStore {
 
     private struct Snapshot: KeyLocks {
         let store: MemoryStore
-        let values: [[UInt8]: HeldValue]
+        let values: [[UInt8]: StoredValue]
         let mayHaveExpiredEarly = false
 
         subscript(key: [UInt8]) -> LockedEntry {
@@ -180,7 +180,7 @@ final class MemoryStore: KeyStore {
         return true
     }
 
-    func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) -> (KeyChange, Result)) throws -> Result? {
+    func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) -> (KeyChange, Result)) throws -> Result? {
         try isOwner ? changed(key, decide) : nil
     }
 }

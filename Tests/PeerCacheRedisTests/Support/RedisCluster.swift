@@ -4,7 +4,7 @@ import PeerCacheRedis
 import Testing
 
 /// The error that `eventually` throws if its condition does not become true in time.
-struct NotInTime: Error, CustomStringConvertible { let description: String }
+struct TimeoutError: Error, CustomStringConvertible { let description: String }
 
 /// Polls until the condition is true. The timeout only keeps a failing test from hanging and is not part of the assertion.
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {
@@ -13,7 +13,7 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
         if try await condition() { return }
         try await Task.sleep(for: .milliseconds(5))
     }
-    throw NotInTime(description: "\(what): not within \(seconds) s")
+    throw TimeoutError(description: "\(what): not within \(seconds) s")
 }
 
 extension CacheOptions {

@@ -7,7 +7,7 @@ import Testing
 
 /// A test client that uses a real socket. It reads only when the test requests a reply, so tests can simulate a slow reader.
 final class RespClient {
-    struct Ended: Error {}
+    struct ConnectionClosed: Error {}
 
     private let channel: any Channel
     private let inbox: Inbox
@@ -17,7 +17,7 @@ final class RespClient {
 
     /// Connects, runs `body` and closes the connection.
     static func connected(to address: String?, _ body: (RespClient) async throws -> Void) async throws {
-        guard let port = address?.split(separator: ":").last.flatMap({ Int($0) }) else { throw Ended() }
+        guard let port = address?.split(separator: ":").last.flatMap({ Int($0) }) else { throw ConnectionClosed() }
         let inbox = Inbox()
         let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelOption(.autoRead, value: false)
@@ -38,7 +38,7 @@ final class RespClient {
         try await send("*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined())
     }
 
-    func ask(_ command: String) async throws -> Reply {
+    func execute(_ command: String) async throws -> Reply {
         try await write(command)
         return try await reply()
     }
@@ -59,7 +59,7 @@ final class RespClient {
     func scan(_ options: String) async throws -> [Reply] {
         var cursor = "0", found: [Reply] = []
         repeat {
-            guard case .list(let page) = try await ask("SCAN \(cursor) \(options)"), page.count == 2, case .bytes(let next) = page[0],
+            guard case .list(let page) = try await execute("SCAN \(cursor) \(options)"), page.count == 2, case .bytes(let next) = page[0],
                 case .list(let keys) = page[1]
             else { throw NoPage() }
             cursor = String(buffer: next)
@@ -71,7 +71,7 @@ final class RespClient {
     private struct NoPage: Error {}
 
     func expect(_ command: String, _ reply: Reply, sourceLocation: SourceLocation = #_sourceLocation) async throws {
-        let found = try await ask(command)
+        let found = try await execute(command)
         #expect(found == reply, "\(command)", sourceLocation: sourceLocation)
     }
 
@@ -96,7 +96,7 @@ final class RespClient {
         #expect(found == reply, sourceLocation: sourceLocation)
     }
 
-    /// Returns the next reply, or throws ``Ended`` if the server has closed the connection.
+    /// Returns the next reply, or throws ``ConnectionClosed`` if the server has closed the connection.
     func reply() async throws -> Reply {
         while true {
             var rest = received
@@ -109,7 +109,7 @@ final class RespClient {
             inbox.wait(news)
             channel.read()
             try await news.futureResult.get()
-            guard var more = inbox.take() else { throw Ended() }
+            guard var more = inbox.take() else { throw ConnectionClosed() }
             received.writeBuffer(&more)
         }
     }
@@ -134,7 +134,7 @@ final class RespClient {
         case "-": return .error(text)
         case ":": return .integer(Int64(number))
         case "_": return .null
-        case "*": return number < 0 ? .noList : items(number).map { .list($0) }
+        case "*": return number < 0 ? .nullList : items(number).map { .list($0) }
         case "%": return items(2 * number).map { .map($0) }
         case "$", "=":
             if number < 0 { return .null }
@@ -152,7 +152,7 @@ private final class Inbox: ChannelInboundHandler, Sendable {
     private struct State {
         var bytes = ByteBuffer()
         var isEnded = false
-        var news: EventLoopPromise<Void>?
+        var waiter: EventLoopPromise<Void>?
     }
     private let state = Lock(State())
 
@@ -165,21 +165,21 @@ private final class Inbox: ChannelInboundHandler, Sendable {
     }
 
     /// Completes the promise once bytes are available or the connection has closed.
-    func wait(_ news: EventLoopPromise<Void>) { tell { $0.news = news } }
+    func wait(_ news: EventLoopPromise<Void>) { updateAndNotify { $0.waiter = news } }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
-        tell { $0.bytes.writeBuffer(&bytes) }
+        updateAndNotify { $0.bytes.writeBuffer(&bytes) }
     }
 
-    func channelInactive(context: ChannelHandlerContext) { tell { $0.isEnded = true } }
+    func channelInactive(context: ChannelHandlerContext) { updateAndNotify { $0.isEnded = true } }
 
-    private func tell(_ change: (inout State) -> Void) {
+    private func updateAndNotify(_ change: (inout State) -> Void) {
         let news: EventLoopPromise<Void>? = state.withLock { state in
             change(&state)
             guard state.isEnded || state.bytes.readableBytes > 0 else { return nil }
-            defer { state.news = nil }
-            return state.news
+            defer { state.waiter = nil }
+            return state.waiter
         }
         news?.succeed()
     }

@@ -21,7 +21,7 @@ import PeerCacheTestTraits
             var limit: Int? { rules["shop"]?.first?.limit }
         }
     }
-    struct Down: Error {}
+    struct DatabaseUnavailable: Error {}
 
     final class Database: Sendable {
         let row = Lock((version: 1, isDownForNewVersion: false, newLoads: 0))
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
             peer.everywhere("flags", initially: After.Flags(), refreshEvery: .seconds(600)) {
                 try self.row.withLock { row in
                     row.newLoads += 1
-                    if row.isDownForNewVersion { throw Down() }
+                    if row.isDownForNewVersion { throw DatabaseUnavailable() }
                     return After.Flags(version: row.version, rules: ["shop": [.init(limit: 7)]])
                 }
             }

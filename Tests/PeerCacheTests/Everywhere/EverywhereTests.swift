@@ -14,7 +14,7 @@ import PeerCacheTestTraits
     struct Settings: Codable, Sendable, Equatable {
         var version = 0, text = ""
     }
-    struct Down: Error {}
+    struct DatabaseUnavailable: Error {}
 
     /// A data source for the settings that counts its loads and can be made to fail.
     final class Source: Sendable {
@@ -22,7 +22,7 @@ import PeerCacheTestTraits
 
         func load() throws -> Settings {
             loads.add(1, ordering: .relaxed)
-            if isDown.load(ordering: .relaxed) { throw Down() }
+            if isDown.load(ordering: .relaxed) { throw DatabaseUnavailable() }
             return Settings(version: version.load(ordering: .relaxed), text: String(repeating: "x", count: 600_000))
         }
 
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
         try await withTestCluster(2, prepare: { source.settings($0) }) { cluster in
             source.isDown.store(true, ordering: .relaxed)
             cluster.clock.advance(by: .seconds(100))
-            await #expect(throws: Down.self) { try await source.settings(cluster.peers[0]).reload() }
+            await #expect(throws: DatabaseUnavailable.self) { try await source.settings(cluster.peers[0]).reload() }
             try await cluster.join()
             #expect(cluster.peers.map { source.settings($0).value.version } == [1, 1, 1])
             #expect(source.settings(cluster.peers[2]).age.map { $0 > .seconds(99) } == true)
@@ -124,17 +124,17 @@ import PeerCacheTestTraits
             let value = peer.everywhere("value \(round)", initially: 0, refreshEvery: .seconds(60)) { 1 }
             let registered = peer.cluster.clock.mint(above: 0)
             try await value.waitUntilLoaded()
-            return value.core.stamp.clock > registered
+            return value.storage.stamp.clock > registered
         }
     }
 
     @Test func waitUntilLoadedLoadsWhileDiscoveryFails() async throws {
         struct Broken: PeerDiscovery {
-            func peers() async throws -> [String] { throw Down() }
+            func peers() async throws -> [String] { throw DatabaseUnavailable() }
         }
         let configuration = testConfiguration { ($0.discovery, $0.requestTimeout) = (.custom(Broken()), .milliseconds(300)) }
         let peer = try CachePeer(configuration: configuration), settings = Source().settings(peer)
-        try await gracefully(peer) {
+        try await withGracefulShutdown(peer) {
             try await eventually("the peer listens") { peer.address != nil }
             try await settings.waitUntilLoaded()
             #expect(settings.value.version == 1)
@@ -147,7 +147,8 @@ import PeerCacheTestTraits
         source.isDown.store(true, ordering: .relaxed)
         let settings = source.settings(peer)
         try await eventually("the timeout names the loader's error") {
-            try await expectError(.loadTimedOut) { try await settings.waitUntilLoaded(timeout: .milliseconds(20)) }?.underlying is Down
+            try await expectError(.loadTimedOut) { try await settings.waitUntilLoaded(timeout: .milliseconds(20)) }?.underlying
+                is DatabaseUnavailable
         }
         let cancelled = Task { try await settings.waitUntilLoaded() }
         cancelled.cancel()
@@ -201,7 +202,7 @@ import PeerCacheTestTraits
                     type = UInt32.random(in: 0...(.max), using: &random)
                 let known = round % 4 == 0 ? peer.everywhereValues.all[0].type : type
                 let message = Message(.compareEverywhere(stamp, placement: stamp.clock), cache: name, fingerprint: known)
-                try #require(await peer.cluster.call(other.cluster.me, message, patience: peer.cluster.requestPatience).status != nil)
+                try #require(await peer.cluster.call(other.cluster.me, message, timeout: peer.cluster.defaultTimeout).status != nil)
             }
             #expect(other.everywhereValues.all.count == before)
             #expect(source.settings(cluster.peers[1]).value.version == 1)

@@ -32,7 +32,7 @@ import PeerCacheTestTraits
                 try await fixture.caches[0].remove(key)
                 try await expect(nil, key, fixture)
                 // This entry has expired and is kept only as a fallback for a failing loader.
-                fixture.hold("old", key + 100, since: 90)
+                fixture.storeOnAllPeers("old", key + 100, secondsAgo: 90)
                 try await expect(nil, key + 100, fixture)
             }
             #expect(fixture.source.loads == 8)
@@ -42,12 +42,12 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases) func neitherStartsNorWaitsForALoad(kind: Kind) async throws {
         try await LoadingFixture.with(kind, { $0.refreshAt = 0.1 }) { fixture in
             // From here on, any load hangs.
-            fixture.source.answers(.silence)
+            fixture.source.answers(.hang)
             for key in 0..<8 {
-                fixture.hold("due", key, since: 50)
+                fixture.storeOnAllPeers("due", key, secondsAgo: 50)
                 try await expect("due", key, fixture)
             }
-            #expect(fixture.source.loads == 0 && fixture.caches.allSatisfy { $0.core.loadsRunning == 0 })
+            #expect(fixture.source.loads == 0 && fixture.caches.allSatisfy { $0.untyped.loadsRunning == 0 })
             let reader = Task { try await fixture.caches[0].get(50) }
             try await eventually("the loader is running") { fixture.source.loads == 1 }
             try await expect(nil, 50, fixture)
@@ -62,12 +62,12 @@ import PeerCacheTestTraits
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
             try await cluster.settle()
             try await caches[0].set(1, 1)
-            let key = caches[0].core.key(1.keyBytes), id = caches[0].core.cluster.table.routing.owner(key.hash)
-            let queue = try #require(caches.first { $0.core.cluster.me == id }).core.updateQueue
-            let first = await queue.take(key.bytes, isWanted: true)
+            let key = caches[0].untyped.key(1.keyBytes), id = caches[0].untyped.cluster.table.routing.owner(key.hash)
+            let queue = try #require(caches.first { $0.untyped.cluster.me == id }).untyped.updateQueue
+            let first = await queue.acquireUpdateLock(key.bytes, isWanted: true)
             for cache in caches { #expect(try await cache.getIfPresent(1) == 1) }
-            queue.end(key.bytes, first)
-            #expect(await queue.take(key.bytes, isWanted: true) == first + 1)
+            queue.release(key.bytes, first)
+            #expect(await queue.acquireUpdateLock(key.bytes, isWanted: true) == first + 1)
         }
     }
 

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         var calls: Int { state.withLock { $0.calls } }
         func open() { state.withLock { $0.isOpen = true } }
 
-        func pass() async throws -> Int {
+        func wait() async throws -> Int {
             let call = state.withLock { state in
                 state.calls += 1
                 return state.calls
@@ -30,20 +30,20 @@ import PeerCacheTestTraits
     }
 
     /// Waits until at least `count` reads across all peers have joined a running load.
-    private func join(_ fixture: LoadingFixture, _ count: Int) async throws {
+    private func waitForCoalescedReads(_ fixture: LoadingFixture, _ count: Int) async throws {
         try await eventually("\(count) reads have joined a load") {
-            fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) } >= count
+            fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) } >= count
         }
     }
 
     @Test(arguments: Kind.allCases) func oneClosureRunsForAllCallers(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
-                let gate = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
+                let gate = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
                 let readers = (0..<9).map { number in
-                    Task { try await fixture.caches[number % fixture.caches.count].getOrLoad(key) { "from \(try await gate.pass())" } }
+                    Task { try await fixture.caches[number % fixture.caches.count].getOrLoad(key) { "from \(try await gate.wait())" } }
                 }
-                try await join(fixture, before + 8)
+                try await waitForCoalescedReads(fixture, before + 8)
                 gate.open()
                 for reader in readers { #expect(try await reader.value == "from 1") }
                 #expect(gate.calls == 1)
@@ -55,11 +55,12 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases) func waiterTakesOverFromACancelledCaller(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
-                let blocked = Gate(), next = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
-                let first = Task { try await fixture.caches[key % fixture.caches.count].getOrLoad(key) { "\(try await blocked.pass())" } }
+                let blocked = Gate(), next = Gate(),
+                    before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let first = Task { try await fixture.caches[key % fixture.caches.count].getOrLoad(key) { "\(try await blocked.wait())" } }
                 try await eventually("the closure is running") { blocked.calls == 1 }
-                let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "next \(try await next.pass())" } } }
-                try await join(fixture, before + others.count)
+                let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "next \(try await next.wait())" } } }
+                try await waitForCoalescedReads(fixture, before + others.count)
                 first.cancel()
                 await #expect(throws: CancellationError.self) { try await first.value }
                 next.open()
@@ -73,16 +74,16 @@ import PeerCacheTestTraits
     /// its slot may have moved to another peer.
     @Test(arguments: [true, false]) func readThatSharesACancelledGetOrLoadDoesNotMiss(isOwner: Bool) async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
-            let cache = try #require(fixture.caches.first { $0.core.replicator.isServing($0.core.hash(1.keyBytes)) == isOwner })
-            let core = cache.core, key = core.key(1.keyBytes)
-            guard case .lease(let lease) = await core.joinLoad(key, offers: true) else { throw Failure() }
-            async let read = core.joinLoad(key, offers: false)
-            try await join(fixture, 1)
+            let cache = try #require(fixture.caches.first { $0.untyped.replicator.isServing($0.untyped.hash(1.keyBytes)) == isOwner })
+            let core = cache.untyped, key = core.key(1.keyBytes)
+            guard case .lease(let lease) = await core.joinLoad(key, callerCanLoad: true) else { throw Failure() }
+            async let read = core.joinLoad(key, callerCanLoad: false)
+            try await waitForCoalescedReads(fixture, 1)
             try await cache.set(1, "row")
-            _ = await core.end(lease, of: key, .gone)
+            _ = await core.end(lease, of: key, .abandoned)
             switch await read {
             case .value(let value): #expect(isOwner && value.bytes.readableBytes == 3)
-            case .unsettled: #expect(!isOwner)
+            case .notServing: #expect(!isOwner)
             case let other: Issue.record("the read ended with \(other)")
             }
         }
@@ -93,11 +94,11 @@ import PeerCacheTestTraits
         try await LoadingFixture.with(kind, { $0.absentFor = .seconds(60) }) { fixture in
             fixture.source.answers(.value("row"))
             for key in 0..<4 {
-                let gate = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
-                let first = Task { try await fixture.caches[0].getOrLoad(key) { (try? await gate.pass()).map { "\($0)" } } }
+                let gate = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let first = Task { try await fixture.caches[0].getOrLoad(key) { (try? await gate.wait()).map { "\($0)" } } }
                 try await eventually("the closure is running") { gate.calls == 1 }
                 let readers = fixture.caches.map { cache in Task { try await cache.get(key) } }
-                try await join(fixture, before + readers.count)
+                try await waitForCoalescedReads(fixture, before + readers.count)
                 first.cancel()
                 for reader in readers { #expect(try await reader.value == "row") }
                 _ = await first.result
@@ -110,11 +111,11 @@ import PeerCacheTestTraits
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             for key in 0..<6 {
                 let blocked = Gate(), never = Gate(),
-                    before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
-                let first = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await blocked.pass())" } }
+                    before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let first = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await blocked.wait())" } }
                 try await eventually("the closure is running") { blocked.calls == 1 }
-                let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "\(try await never.pass())" } } }
-                try await join(fixture, before + others.count)
+                let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "\(try await never.wait())" } } }
+                try await waitForCoalescedReads(fixture, before + others.count)
                 for other in others { other.cancel() }
                 for other in others { await #expect(throws: CancellationError.self) { try await other.value } }
                 first.cancel()
@@ -129,7 +130,7 @@ import PeerCacheTestTraits
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
                 let gate = Gate()
-                let reader = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await gate.pass())" } }
+                let reader = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await gate.wait())" } }
                 try await eventually("the closure is running") { gate.calls == 1 }
                 try await fixture.caches[1].remove(key)
                 gate.open()
@@ -144,9 +145,9 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 let cache = fixture.caches[key % fixture.caches.count]
                 await #expect(throws: Failure.self) { try await cache.getOrLoad(key) { throw Failure() } }
-                fixture.hold("old", key + 10, since: 90)
+                fixture.storeOnAllPeers("old", key + 10, secondsAgo: 90)
                 #expect(try await cache.getOrLoad(key + 10) { throw Failure() } == "old")
-                fixture.hold("old", key + 20, since: 90)
+                fixture.storeOnAllPeers("old", key + 20, secondsAgo: 90)
                 let previous = Lock<String?>(nil)
                 let value = try await cache.getOrLoad(key + 20) { old in
                     previous.withLock { $0 = old }
@@ -197,9 +198,9 @@ import PeerCacheTestTraits
         try await LoadingFixture.with(.fast, hasLoader: false, { $0.loadTimeout = .seconds(4) }) { fixture in
             let slow = Gate(), fast = Gate()
             fast.open()
-            let first = Task { try await fixture.caches[0].getOrLoad(1) { "slow \(try await slow.pass())" } }
+            let first = Task { try await fixture.caches[0].getOrLoad(1) { "slow \(try await slow.wait())" } }
             try await eventually("the closure is running") { slow.calls == 1 }
-            #expect(try await fixture.caches[1].getOrLoad(1) { "fast \(try await fast.pass())" } == "fast 1")
+            #expect(try await fixture.caches[1].getOrLoad(1) { "fast \(try await fast.wait())" } == "fast 1")
             slow.open()
             #expect(try await first.value == "slow 1", "the slow caller gets its own value")
             try await fixture.expect("fast 1")
@@ -215,12 +216,12 @@ import PeerCacheTestTraits
             let next = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let leaving = cache(next)
             var holder: Task<String?, any Error>?, others: [Task<String?, any Error>] = []
-            try await gracefully(next) {
+            try await withGracefulShutdown(next) {
                 try await eventually("the third peer has joined") {
                     next.readiness.isReady && peers.allSatisfy { $0.snapshot().memberCount == 3 }
                 }
-                let key = try #require((0..<1_000).first { peers[0].cluster.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
-                holder = Task { try await leaving.getOrLoad(key) { "\(try await gate.pass())" } }
+                let key = try #require((0..<1_000).first { peers[0].cluster.table.routing.isOwned(caches[0].untyped.hash($0.keyBytes)) })
+                holder = Task { try await leaving.getOrLoad(key) { "\(try await gate.wait())" } }
                 try await eventually("the closure is running") { gate.calls == 1 }
                 others = caches.map { cache in Task { try await cache.getOrLoad(key) { "next" } } }
             }

@@ -11,9 +11,9 @@ import PeerCacheTestTraits
     private final class Source: Sendable {
         private let state = Lock<(next: Loaded<String>, told: [String?])>((Loaded(nil), []))
 
-        var told: [String?] { state.withLock { $0.told } }
+        var previousValues: [String?] { state.withLock { $0.told } }
 
-        func returns(_ next: Loaded<String>) { state.withLock { $0.next = next } }
+        func setResult(_ next: Loaded<String>) { state.withLock { $0.next = next } }
 
         func load(_ old: String?) -> Loaded<String> {
             state.withLock { state in
@@ -42,52 +42,52 @@ import PeerCacheTestTraits
 
     @Test(arguments: LoadingFixture.Kind.allCases) func loaderSetsTheTTL(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(3_600))) { caches, source, _ in
-            source.returns(Loaded("short", ttl: .seconds(60)))
+            source.setResult(Loaded("short", ttl: .seconds(60)))
             for cache in caches { try await cache.expect(1, "short") }
             let remaining = try #require(try await caches[0].explain(1).ttlLeftMilliseconds)
             #expect(1...60_000 ~= remaining)
             // The loader's TTL also applies to a cached absence.
-            source.returns(Loaded(nil, ttl: .seconds(60)))
+            source.setResult(Loaded(nil, ttl: .seconds(60)))
             for cache in caches { try await cache.expect(2, nil) }
-            #expect(source.told == [nil, nil])
-            source.returns(Loaded(nil))
+            #expect(source.previousValues == [nil, nil])
+            source.setResult(Loaded(nil))
             for cache in caches { try await cache.expect(3, nil) }
-            #expect(source.told.count == 2 + caches.count)
+            #expect(source.previousValues.count == 2 + caches.count)
         }
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func loaderReceivesTheExpiredValue(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
-            source.returns(Loaded("new"))
-            for key in 0..<4 { fixture.hold("old", key, since: 90) }
+            source.setResult(Loaded("new"))
+            for key in 0..<4 { fixture.storeOnAllPeers("old", key, secondsAgo: 90) }
             try await caches[0].expect(0, "new")
-            #expect(source.told == ["old"])
+            #expect(source.previousValues == ["old"])
             // A removed value is not passed to the loader.
             try await caches[1].remove(1)
             try await caches[0].expect(1, "new")
             try await caches[1].removeAll()
             try await caches[0].expect(2, "new")
-            #expect(source.told == ["old", nil, nil])
+            #expect(source.previousValues == ["old", nil, nil])
         }
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func refreshingLoaderReceivesTheCurrentValue(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), refreshAt: 0.5)) { caches, source, fixture in
-            source.returns(Loaded("new"))
-            fixture.hold("fresh", since: 50)
+            source.setResult(Loaded("new"))
+            fixture.storeOnAllPeers("fresh", secondsAgo: 50)
             try await eventually("the value is refreshed") { try await caches[0].get(1) == "new" }
-            #expect(source.told == ["fresh"])
+            #expect(source.previousValues == ["fresh"])
         }
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func unstoredValueIsReturnedButNotCached(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
-            fixture.hold("old", since: 90)
-            source.returns(Loaded("partial", isStored: false))
+            fixture.storeOnAllPeers("old", secondsAgo: 90)
+            source.setResult(Loaded("partial", isStored: false))
             for cache in caches { try await cache.expect(1, "partial") }
-            source.returns(Loaded(nil, isStored: false))
+            source.setResult(Loaded(nil, isStored: false))
             for cache in caches { try await cache.expect(1, nil) }
-            #expect(source.told == Array(repeating: "old", count: 2 * caches.count), "the cached entry is unchanged")
+            #expect(source.previousValues == Array(repeating: "old", count: 2 * caches.count), "the cached entry is unchanged")
         }
     }
 
@@ -95,12 +95,14 @@ import PeerCacheTestTraits
     @Test(arguments: LoadingFixture.Kind.allCases) func anUnchangedValueKeepsItsTags(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, _ in
             for key in 0..<4 {
-                source.returns(Loaded("page", ttl: .milliseconds(100), tags: ["t"]))
+                source.setResult(Loaded("page", ttl: .milliseconds(100), tags: ["t"]))
                 try await caches[0].expect(key, "page")
-                source.returns(Loaded("page"))
-                try await eventually("the value is reloaded") { try await caches[0].get(key) == "page" && source.told.last == "page" }
+                source.setResult(Loaded("page"))
+                try await eventually("the value is reloaded") {
+                    try await caches[0].get(key) == "page" && source.previousValues.last == "page"
+                }
                 try await caches[1].removeAll(tagged: "t")
-                source.returns(Loaded("new"))
+                source.setResult(Loaded("new"))
                 for cache in caches { try await cache.expect(key, "new") }
             }
         }

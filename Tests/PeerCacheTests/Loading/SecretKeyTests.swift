@@ -15,7 +15,7 @@ import PeerCacheTestTraits
 
     @Test func loadTimeoutsHideTheKey() async throws {
         let peer = try CachePeer.alone(), source = TestSource(), cache = sessions(peer) { _ in try await source.load() }
-        source.answers(.silence)
+        source.answers(.hang)
         let error = try #require(try await expectError(.loadTimedOut) { _ = try await cache.get("8d1f0c3a") })
         #expect(!"\(error)".contains("8d1f0c3a"))
         withExtendedLifetime(peer) {}
@@ -34,6 +34,6 @@ import PeerCacheTestTraits
         let peer = try CachePeer.alone()
         _ = peer.register("sessions", options: .init(keysAreSecret: true, throwsIfUnreachable: true), types: .untyped, loader: nil)
         let cache = peer.cache("sessions", key: String.self, value: String.self)
-        #expect(cache.core.keysAreSecret && cache.core.throwsIfUnreachable)
+        #expect(cache.untyped.keysAreSecret && cache.untyped.throwsIfUnreachable)
     }
 }

@@ -46,7 +46,7 @@ import PeerCacheTestTraits
             for id in 0..<50 { _ = try await cache.get(id) }
             try await cache.set(1, "x")
             try await peers[0].everywhere("rates", initially: 0, refreshEvery: .seconds(60)) { 1 }.reload()
-            let page = String(buffer: MetricsPage.text(peers[0].figures))
+            let page = String(buffer: MetricsPage.text(peers[0].statistics))
             let samples = try Samples(page)
             #expect(samples.names == Set(Metric.all.map(\.fullName)))
             #expect(page.contains(#"cache="a \"b\"\\c\nd""#))
@@ -76,8 +76,8 @@ import PeerCacheTestTraits
             let cache = peers[0].cache("c", key: Int.self, value: String.self) { "\($0)" }
             for id in 0..<500 { _ = try await cache.get(id) }
             let labels = [("cluster", "test"), ("cache", "c")]
-            for metric in Metric.all where !metric.isOfProcess && metric.label == nil {
-                let labels = metric.isOfCache ? labels : [("cluster", "test")]
+            for metric in Metric.all where !metric.isProcessMetric && metric.label == nil {
+                let labels = metric.isPerCache ? labels : [("cluster", "test")]
                 try await eventually("\(metric.name) is reported") {
                     switch metric.kind {
                     case .counter: (try? metrics.expectCounter(metric.fullName, labels)) != nil
@@ -100,7 +100,7 @@ import PeerCacheTestTraits
         _ = peer.cache("c", key: Int.self, value: String.self)
         await withTaskGroup(of: Void.self) { group in
             group.addTask { for _ in 0..<300 { _ = peer.cache("c", key: Int.self, value: Int.self) } }
-            group.addTask { for _ in 0..<300 { peer.metrics.reporter?.report(peer.figures) } }
+            group.addTask { for _ in 0..<300 { peer.metrics.reporter?.report(peer.statistics) } }
         }
         #expect(peer.engine.caches.all.count == 1)
     }
@@ -141,8 +141,8 @@ import PeerCacheTestTraits
             for key in 0..<100 { try await sessions.set(key, [1]) }
             for key in 0..<1_000 { try await pages.set(key, [UInt8](repeating: 1, count: 10_000)) }
             func evictions(_ cache: UntypedCache) -> Int { peers[0].engine.store.evictions(of: cache.index) }
-            #expect(evictions(pages.core) > 500)
-            #expect(UInt64(evictions(pages.core) + evictions(sessions.core)) == peers[0].snapshot().evictions)
+            #expect(evictions(pages.untyped) > 500)
+            #expect(UInt64(evictions(pages.untyped) + evictions(sessions.untyped)) == peers[0].snapshot().evictions)
         }
     }
 
@@ -157,12 +157,12 @@ import PeerCacheTestTraits
             }[0]
             try await eventually("all peers are ready") { peers.allSatisfy { $0.readiness.isReady } }
             #expect(try await strict.getMany([1]) == [1: 1])
-            let reads = strict.core.metrics.operations.reading(.getMany)
+            let reads = strict.untyped.metrics.operations.reading(.getMany)
             #expect(reads.count == 1 && reads.nanoseconds >= 30_000_000, "the duration includes the load")
             let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]
             for key in 0..<8 { try await fast.set(key, key) }
             for _ in 0..<500 { _ = try await fast.getMany(0..<8) }
-            let sampled = peer.engine.hotKeys.top(20).filter { $0.key.cache == fast.core.index }.reduce(0) { $0 + $1.reads }
+            let sampled = peer.engine.hotKeys.top(20).filter { $0.key.cache == fast.untyped.index }.reduce(0) { $0 + $1.reads }
             #expect((1000...8000).contains(sampled), "estimated \(sampled) of 4000 reads")
         }
     }
@@ -182,7 +182,7 @@ import PeerCacheTestTraits
 }
 
 extension Metric {
-    fileprivate var isOfCache: Bool {
+    fileprivate var isPerCache: Bool {
         if case .caches = source { return true }
         return ["load_duration", "operation_duration_seconds", "cache_bytes", "cache_evictions_total", "cache_entries"].contains(name)
     }

@@ -83,7 +83,7 @@ import PeerCacheTestTraits
             for key in 0..<200 { try await first.set(key, "v\(key)") }
             for _ in 0..<2 {
                 let node = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
-                try await gracefully(node) {
+                try await withGracefulShutdown(node) {
                     try await eventually("two members, all settled", seconds: 50) {
                         (peers + [node]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 }
                     }
@@ -118,7 +118,7 @@ import PeerCacheTestTraits
                     let app = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
                     let texts = isNew ? nil : app.cache("c", key: Int.self, value: String.self)
                     let numbers = isNew ? app.cache("c", key: Int.self, value: Int.self) : nil
-                    try await gracefully(app) {
+                    try await withGracefulShutdown(app) {
                         for key in 0..<20 {
                             try await texts?.set(key, "v")
                             try await numbers?.set(key, key)
@@ -134,7 +134,7 @@ import PeerCacheTestTraits
     }
 
     @Test func invalidCacheAnnouncementsAreRejected() async throws {
-        try await runAlone(testConfiguration()) { peer in
+        try await withRunningPeer(testConfiguration()) { peer in
             let wrong = [
                 WireCache(
                     name: [], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false,
@@ -157,7 +157,7 @@ import PeerCacheTestTraits
                 isRelayed: false)
             #expect(hosting.host(right) != nil)
             #expect(hosting.host(right) == nil, "the cache is already hosted")
-            #expect(peer.engine.caches.all.count == 1 && peer.engine.caches.problem == nil)
+            #expect(peer.engine.caches.all.count == 1 && peer.engine.caches.firstError == nil)
         }
     }
 }

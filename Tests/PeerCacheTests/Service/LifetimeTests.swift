@@ -39,7 +39,7 @@ import PeerCacheTestTraits
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: load) }
-            try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)]) { $0.leaveGrace = .zero }) { third in
+            try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)]) { $0.leaveGrace = .zero }) { third in
                 let cache = third.cache("c", key: Int.self, value: String.self, options: options, loader: load)
                 try await eventually("three members") { (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 } }
                 for id in 0..<600 { try await cache.expect(id, "row \(id)") }

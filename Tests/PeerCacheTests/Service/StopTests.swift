@@ -116,7 +116,7 @@ import PeerCacheTestTraits
     /// `stop()` is for programs without a `ServiceGroup`. It must hand off even if its task is cancelled or it is called twice
     /// concurrently.
     @Test(arguments: [false, true]) func stopHandsOffValues(isCancelled: Bool) async throws {
-        try await withThird { peers, third, caches, run in
+        try await withThirdPeer { peers, third, caches, run in
             let stops = (0..<2).map { _ in Task { await third.stop() } }
             if isCancelled { for stop in stops { stop.cancel() } }
             for stop in stops { await stop.value }
@@ -131,7 +131,7 @@ import PeerCacheTestTraits
     /// A cancelled peer skips the handoff, so its log message must differ from that of a graceful stop.
     @Test func cancelledPeerLogsHowManyValuesAreLost() async throws {
         let log = RecordedLog()
-        try await withThird(logger: log.logger) { peers, third, _, run in
+        try await withThirdPeer(logger: log.logger) { peers, third, _, run in
             let count = third.snapshot().caches["c"]?.entries ?? 0
             #expect(count > 0)
             run.cancel()
@@ -142,7 +142,7 @@ import PeerCacheTestTraits
     }
 
     /// Runs `body` with three peers and 300 values, each of which is stored on exactly one peer.
-    private func withThird(
+    private func withThirdPeer(
         logger: Logger? = nil, _ body: ([CachePeer], CachePeer, [Cache<Int, String>], Task<Void, any Error>) async throws -> Void
     ) async throws {
         try await withCluster(of: 2) { peers in

@@ -20,7 +20,7 @@ import PeerCacheTestTraits
             let isWhole = !tails || index % 5 != 4
             while !window.isOpen {
                 now = max(now, taken[next])
-                window.taken(1, at: now)
+                window.acknowledged(1, at: now)
                 next += 1
             }
             window.sent(at: now, isWhole: isWhole)
@@ -58,7 +58,7 @@ import PeerCacheTestTraits
         for index in 0..<2_000 {
             while window.isOpen { window.sent(at: now) }
             now += index % 3 == 0 ? 1_000_000 : 100_000
-            window.taken(1, at: now)
+            window.acknowledged(1, at: now)
             if window.size == 1 { single += 1 }
         }
         #expect(single < 10)
@@ -68,7 +68,7 @@ import PeerCacheTestTraits
         var window = ChunkWindow()
         for second in 1...100 as ClosedRange<Int64> {
             window.sent(at: second * 1_000_000_000)
-            window.taken(1, at: second * 1_000_000_000 + 200_000)
+            window.acknowledged(1, at: second * 1_000_000_000 + 200_000)
         }
         #expect(window.size == 2)  // A single chunk fills the initial window of one, so it grows once.
     }
@@ -77,9 +77,9 @@ import PeerCacheTestTraits
         var window = ChunkWindow()
         window.sent(at: 10)
         #expect(window.waitingSince == 10)
-        window.taken(1, at: 20)
+        window.acknowledged(1, at: 20)
         while window.isOpen { window.sent(at: 30) }
-        window.taken(1, at: 5_000)
+        window.acknowledged(1, at: 5_000)
         window.sent(at: 5_001)
         #expect(window.waitingSince ?? 5_000 >= 5_000)
     }
@@ -91,7 +91,7 @@ import PeerCacheTestTraits
             for _ in 0..<count {
                 while window.isOpen { window.sent(at: now) }
                 now += time
-                window.taken(.max, at: now)
+                window.acknowledged(.max, at: now)
             }
             sizes.append(window.size)
         }
@@ -100,12 +100,12 @@ import PeerCacheTestTraits
 
     @Test func invalidAcknowledgementsDoNotGrowWindow() {
         var window = ChunkWindow()
-        window.taken(.max, at: 1)
-        window.taken(-1, at: 2)
+        window.acknowledged(.max, at: 1)
+        window.acknowledged(-1, at: 2)
         #expect(window.size == 1)
         window.sent(at: .max)
         #expect(!window.isOpen && window.waitingSince == .max)
-        window.taken(.max, at: .min + 1)  // The clock has gone backwards.
+        window.acknowledged(.max, at: .min + 1)  // The clock has gone backwards.
         #expect(window.isOpen)
     }
 
@@ -134,7 +134,7 @@ import PeerCacheTestTraits
             send(2 * WireLimits.chunkBytes, on: connection)
             #expect(try await read(until: isChunk).count(where: isChunk) == 1)
             // Small items are still sent while the window is full.
-            connection.post(.ping(sequence: 77, placement: 0, claims: []))
+            connection.post(.ping(sequence: 77, placement: 0, updates: []))
             let between = try await read { if case .gossip(.ping(77, _, _)) = $0 { true } else { false } }
             #expect(!between.isEmpty && !between.contains(where: isChunk))
             #expect(try await RawPeer.blocking { box.value.write(SampleFrame.bytes(of: [.taken(chunks: 1)])) })
@@ -160,11 +160,11 @@ import PeerCacheTestTraits
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             for id in [1, 2] as [UInt64] {
                 let value = ByteBuffer(repeating: 1, count: 3 * WireLimits.chunkBytes)
-                connection.whenRoom(for: value.readableBytes, answering: id, isKept: false) {
+                connection.reserve(for: value.readableBytes, answering: id, isRetainedByQueue: false) {
                     var response = WireResponse(id: id, status: .ok)
                     response.chunkedBytes = UInt64(value.readableBytes)
                     connection.respond(response, large: value)
-                    connection.giveBack(room: value.readableBytes)
+                    connection.releaseReservation(room: value.readableBytes)
                 }
             }
             send(2 * WireLimits.chunkBytes, on: connection)
@@ -213,7 +213,7 @@ import PeerCacheTestTraits
     }
 
     @Test func connectionClosesIfChunksAreNotAcknowledged() async throws {
-        try await TransportBench.run(limits: { $0.stalledMax = .milliseconds(300) }) { bench in
+        try await TransportBench.run(limits: { $0.writeTimeout = .milliseconds(300) }) { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             send(2 * WireLimits.chunkBytes, on: connection)
             let box = UncheckedBox(peer)

@@ -24,7 +24,7 @@ import PeerCacheTestTraits
     private func run(_ body: (TransportBench) async throws -> Void) async throws {
         let bench = try await TransportBench {
             $0.handshake = Self.handshake(of: TransportBench.id)
-            $0.limits.goodbyeMax = .seconds(20)
+            $0.limits.goodbyeTimeout = .seconds(20)
         }
         do { try await body(bench) } catch {
             await bench.stop()
@@ -40,7 +40,7 @@ import PeerCacheTestTraits
         let (id, port, settings) = (id, bench.port, bench.settings)
         return try await RawPeer.blocking {
             let peer = try RawPeer(port: port, windowBytes: windowBytes)
-            return peer.greet(as: id, Self.handshake(of: id), settings) == nil ? nil : UncheckedBox(peer)
+            return peer.dialHandshake(as: id, Self.handshake(of: id), settings) == nil ? nil : UncheckedBox(peer)
         }
     }
 
@@ -73,10 +73,10 @@ import PeerCacheTestTraits
                     }
                 }
                 let answer = [OwnedMessage.response(OwnedResponse(id: sent, status: .ok))]
-                #expect(try await RawPeer.blocking { peer.value.say(answer) })
+                #expect(try await RawPeer.blocking { peer.value.sendFrame(answer) })
                 #expect(try await eventually { answered.withLock { $0 } > before })
             }
-            for sequence in 1...20 as ClosedRange<UInt64> { connection.post(.ping(sequence: 1000 + sequence, placement: 0, claims: [])) }
+            for sequence in 1...20 as ClosedRange<UInt64> { connection.post(.ping(sequence: 1000 + sequence, placement: 0, updates: [])) }
             let isPosted = connection.post(large: ByteBuffer(bytes: large)) { id, frames in
                 var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 (request.id, request.chunkedBytes) = (id, UInt64(large.count))
@@ -92,7 +92,7 @@ import PeerCacheTestTraits
                         case .gossip(.ping(1001...1020, _, _)): received.pings += 1
                         case .chunk(_, _, let bytes):
                             received.chunkBytes += bytes.count
-                            _ = peer.value.say([.taken(chunks: 1)])
+                            _ = peer.value.sendFrame([.taken(chunks: 1)])
                         default: break
                         }
                     }

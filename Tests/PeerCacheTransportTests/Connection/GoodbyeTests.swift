@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         async let serving: Void = RawPeer.blocking {
             while let peer = listener.value.accept() {
                 accepted.withLock { $0 += 1 }
-                _ = peer.welcome(as: id, port: seed.port, handshake, settings) && peer.write(Self.malformed)
+                _ = peer.acceptHandshake(as: id, port: seed.port, handshake, settings) && peer.write(Self.malformed)
                 _ = peer.readAll()
             }
         }
@@ -54,8 +54,8 @@ import PeerCacheTestTraits
     /// A peer that does not read must not delay failing the requests or releasing the descriptor.
     @Test(arguments: [Goodbye.replaced, .idle]) func closeCompletesEvenIfPeerDoesNotRead(goodbye: Goodbye) async throws {
         let limits: (inout ConnectionLimits) -> Void = {
-            $0.stalledMax = .seconds(1000)
-            $0.goodbyeMax = .milliseconds(200)
+            $0.writeTimeout = .seconds(1000)
+            $0.goodbyeTimeout = .milliseconds(200)
         }
         try await TransportBench.run(limits: limits) { bench in
             let (peer, connection) = try await bench.peer(id)

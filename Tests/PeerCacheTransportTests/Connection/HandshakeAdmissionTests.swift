@@ -66,15 +66,15 @@ import PeerCacheTestTraits
         let admission = HandshakeAdmission(), second: Int64 = 1_000_000_000
         var now = second
         for _ in 0..<50 {
-            let granted = (0..<1000).count { _ in admission.mayAgree(with: "192.0.2.1", nowNanoseconds: now) }
+            let granted = (0..<1000).count { _ in admission.allowsKeyAgreement(with: "192.0.2.1", nowNanoseconds: now) }
             #expect(granted <= HandshakeAdmission.agreementsPerSecond / 2 + 1)
-            for member in 0..<10 { #expect(admission.mayAgree(with: "198.51.100.\(member)", nowNanoseconds: now)) }
+            for member in 0..<10 { #expect(admission.allowsKeyAgreement(with: "198.51.100.\(member)", nowNanoseconds: now)) }
             now += second / 10
         }
         // Without contention, one address may use almost the whole budget.
         let alone = HandshakeAdmission()
         let granted = (0..<20).reduce(0) { sum, step in
-            sum + (0..<100).count { _ in alone.mayAgree(with: "192.0.2.1", nowNanoseconds: second + Int64(step) * second / 10) }
+            sum + (0..<100).count { _ in alone.allowsKeyAgreement(with: "192.0.2.1", nowNanoseconds: second + Int64(step) * second / 10) }
         }
         #expect(granted >= 400)
     }

@@ -168,7 +168,7 @@ import PeerCacheTestTraits
             let isWritten = try await RawPeer.blocking { (1...5).allSatisfy { _ in peer.value.write(flood) } }
             #expect(isWritten)
             // The queue drains, and the connection still works.
-            let ping = GossipMessage.ping(sequence: 1, placement: 1, claims: [])
+            let ping = GossipMessage.ping(sequence: 1, placement: 1, updates: [])
             _ = peer.value.write(SampleFrame.bytes(of: [.gossip(ping), .request(OwnedRequest(kind: .readClock))]))
             #expect(try await eventually { bench.handler.requests == 1 && connection.gossipQueued == 0 })
             #expect(connection.gossipQueuedMost <= PeerConnection.gossipQueuedMax)

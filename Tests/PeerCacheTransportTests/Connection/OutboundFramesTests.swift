@@ -83,7 +83,7 @@ import PeerCacheTestTraits
             ),
             ("chunks", { frames, _ in frames.append(chunk: empty, id: 0, isResponse: false) }),
             ("invalidations", { frames, _ in frames.append(WireInvalidation(.everything, number: 0)) }),
-            ("pings", { frames, _ in frames.append(GossipMessage.ping(sequence: 1, placement: 0, claims: [])) }),
+            ("pings", { frames, _ in frames.append(GossipMessage.ping(sequence: 1, placement: 0, updates: [])) }),
             ("syncs", { frames, _ in frames.append(GossipMessage.sync([member])) }),
         ]
         for (name, append) in appends {

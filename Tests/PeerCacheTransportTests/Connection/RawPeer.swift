@@ -27,7 +27,7 @@ final class RawPeer {
     /// Wraps an accepted connection.
     fileprivate init(descriptor: CInt) {
         self.descriptor = descriptor
-        setPatience()
+        setTimeouts()
     }
 
     /// - Parameters:
@@ -43,10 +43,10 @@ final class RawPeer {
         guard result == 0 else { throw Failed(call: "bind", errno: errno) }
         let connected = Self.withAddress(1, port) { connect(descriptor, $0, $1) }
         guard connected == 0 else { throw Failed(call: "connect", errno: errno) }
-        setPatience()
+        setTimeouts()
     }
 
-    private func setPatience() {
+    private func setTimeouts() {
         var patience = timeval(tv_sec: 20, tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout.size(ofValue: patience)))
         setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout.size(ofValue: patience)))
@@ -84,7 +84,7 @@ final class RawPeer {
     }
 
     /// Performs the listener's side of the handshake as a peer that advertises `port`. Returns `false` if the other end closed.
-    func welcome(as id: PeerID, port: UInt16, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint) -> Bool {
+    func acceptHandshake(as id: PeerID, port: UInt16, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint) -> Bool {
         var handshake = ListenerHandshake(configuration)
         guard let hello = read(count: HandshakeSize.hello), case .answer(let answer) = handshake.handle(hello: hello), write(answer),
             read(count: HandshakeSize.finish) != nil
@@ -93,15 +93,15 @@ final class RawPeer {
     }
 
     /// Performs the dialer's side of a handshake with a secret, and sends the hello frame. If a cipher was negotiated, ``read()`` and
-    /// ``say(_:)`` use it from then on. Returns `nil` if the handshake was rejected or the connection closed.
-    func greet(as id: PeerID, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint) -> HandshakeResult? {
+    /// ``sendFrame(_:)`` use it from then on. Returns `nil` if the handshake was rejected or the connection closed.
+    func dialHandshake(as id: PeerID, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint) -> HandshakeResult? {
         var handshake = DialerHandshake(configuration, expecting: nil)
         guard write(handshake.hello), let answer = read(count: HandshakeSize.answer),
             let (finish, result) = try? handshake.handle(answer: answer)
         else { return nil }
         let cipher = result.frameCipher(isDialer: true)
         (sealer, splitter) = (cipher?.sealer, FrameSplitter(cipher?.opener))
-        return write(finish) && say([Self.hello(of: id, port: 1, settings)]) ? result : nil
+        return write(finish) && sendFrame([Self.hello(of: id, port: 1, settings)]) ? result : nil
     }
 
     /// Returns the wire bytes of the next frame.
@@ -111,7 +111,7 @@ final class RawPeer {
     }
 
     /// Sends the messages in one frame. Returns `false` if the other end has closed.
-    func say(_ messages: [OwnedMessage]) -> Bool { write(frame(of: messages)) }
+    func sendFrame(_ messages: [OwnedMessage]) -> Bool { write(frame(of: messages)) }
 
     /// Returns `false` if the other end has closed.
     func write(_ bytes: [UInt8]) -> Bool {

@@ -68,10 +68,10 @@ private final class Bench<Waiter> {
         var table = RequestTable<String>(countMax: 8)
         _ = table.insert("limited", sentNanoseconds: 100, deadlineNanoseconds: .max, silenceLimit: SilenceLimit(40, from: 100))
         _ = table.insert("unlimited", sentNanoseconds: 100, deadlineNanoseconds: .max)
-        let needsProbe = table.needsProbe(heard: 0, now: 200)
+        let needsProbe = table.needsProbe(lastReceived: 0, now: 200)
         let withoutProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min)
         let withProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min, silence: .init(heard: 0, probed: 110))
-        let stillNeedsProbe = table.needsProbe(heard: 0, now: 200)
+        let stillNeedsProbe = table.needsProbe(lastReceived: 0, now: 200)
         #expect(needsProbe && !stillNeedsProbe)
         #expect(withoutProbe.isEmpty && withProbe.map(\.waiter) == ["limited"])
     }

@@ -10,8 +10,8 @@ import PeerCacheTestTraits
     }
 
     @Test func probeIsDueAfterAQuarterOfTheLimit() {
-        #expect([109, 110].map { limit.needsProbe(heard: 0, now: $0) } == [false, true])
-        #expect([139, 140].map { limit.needsProbe(heard: 130, now: $0) } == [false, true])
+        #expect([109, 110].map { limit.needsProbe(lastReceived: 0, now: $0) } == [false, true])
+        #expect([139, 140].map { limit.needsProbe(lastReceived: 130, now: $0) } == [false, true])
     }
 
     @Test func limitCountsFromTheStartOrTheLastSignOfLife() {

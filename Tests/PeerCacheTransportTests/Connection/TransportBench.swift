@@ -16,7 +16,7 @@ final class TransportBench: Sendable {
     let address: PeerAddress
     var port: UInt16 { address.port }
     private let heard: Recorder<MembershipEvent>
-    private let reported: Recorder<GossipMachine.Evidence>
+    private let reported: Recorder<GossipMachine.ConnectionOutcome>
     private let running: Task<Void, Never>
 
     init(
@@ -30,10 +30,10 @@ final class TransportBench: Sendable {
             logger: Logger(label: "bench") { _ in SwiftLogNoOpLogHandler() })
         configuration.limits.requestsMax = 100
         // Use long timeouts, because scripted peers send only what the test needs and the host may be slow.
-        configuration.limits.silentMax = .seconds(100)
+        configuration.limits.unresponsiveTimeout = .seconds(100)
         configuration.gossip.period = .seconds(60)
         configure(&configuration)
-        let heard = Recorder<MembershipEvent>(), reported = Recorder<GossipMachine.Evidence>()
+        let heard = Recorder<MembershipEvent>(), reported = Recorder<GossipMachine.ConnectionOutcome>()
         self.reported = reported
         self.heard = heard
         let transport = PeerTransport(
@@ -52,7 +52,7 @@ final class TransportBench: Sendable {
     var events: [MembershipEvent] { heard.all }
 
     /// The outcomes of dials and connections reported so far, except for successful handshakes.
-    var evidence: [GossipMachine.Evidence] { reported.all.filter { if case .established = $0 { false } else { true } } }
+    var evidence: [GossipMachine.ConnectionOutcome] { reported.all.filter { if case .established = $0 { false } else { true } } }
 
     func stop() async {
         running.cancel()

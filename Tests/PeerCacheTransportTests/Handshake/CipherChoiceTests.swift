@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         let exchange = Exchange(
             Fixture.dialer(), Fixture.listener(), changeHello: { offer ? $0.replacing(13..<14, with: [0]) : $0 },
             changeAnswer: { choice ? $0.replacing(3..<4, with: [0]) : $0 })
-        #expect(exchange.isSucceededNowhere && exchange.dialerError == (offer ? .refused(.version) : .malformed))
+        #expect(exchange.failedOnBothSides && exchange.dialerError == (offer ? .refused(.version) : .malformed))
     }
 
     @Test func insecureHandshakeOffersNoCipher() {

@@ -85,26 +85,26 @@ import PeerCacheTestTraits
     @Test func messagesFromDifferentHandshakesCannotBeMixed() {
         let other = Exchange(Fixture.dialer(seed: 11), Fixture.listener(seed: 12))
         let answer = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeAnswer: { _ in other.answer })
-        #expect(answer.isSucceededNowhere && answer.dialerError == .wrongProof)
+        #expect(answer.failedOnBothSides && answer.dialerError == .wrongProof)
         let proof = Exchange(
             Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeAnswer: { $0.replacing(96..<128, with: other.answer[96...]) })
-        #expect(proof.isSucceededNowhere && proof.dialerError == .wrongProof)
+        #expect(proof.failedOnBothSides && proof.dialerError == .wrongProof)
         let finish = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeFinish: { _ in other.finish })
         #expect(finish.listenerError == .wrongProof)
         // An attacker who relays a peer's answer cannot change the ID in it.
         let redirected = Exchange(
             Fixture.dialer(seed: 21), Fixture.listener(seed: 22),
             changeAnswer: { $0.replacing(80..<96, with: [UInt8](repeating: 7, count: 16)) })
-        #expect(redirected.isSucceededNowhere)
+        #expect(redirected.failedOnBothSides)
     }
 
     @Test func versionDowngradeFails() {
         let versions: ([UInt8]) -> [UInt8] = { $0.replacing(10..<12, with: [0, 1]) }
         let version = Exchange(Fixture.dialer(), Fixture.listener(), changeHello: versions)
-        #expect(version.isSucceededNowhere && version.dialerError == .wrongProof)
+        #expect(version.failedOnBothSides && version.dialerError == .wrongProof)
         let both = Exchange(
             Fixture.dialer(), Fixture.listener(), changeHello: versions, changeAnswer: { $0.replacing(1..<3, with: [0, 3]) })
-        #expect(both.isSucceededNowhere)
+        #expect(both.failedOnBothSides)
     }
 
     /// The points of order 1, 2, 4 and 8, and their encodings above the prime, as listed in cr.yp.to/ecdh.html. See RFC 7748 §6.1.
@@ -128,9 +128,9 @@ import PeerCacheTestTraits
     @Test(arguments: lowOrderPoints)
     func lowOrderPointsAreRefused(point: [UInt8]) {
         let hello = Exchange(Fixture.dialer(), Fixture.listener(), changeHello: { $0.replacing(64..<96, with: point) })
-        #expect(hello.listenerError == .lowOrderPoint && hello.isSucceededNowhere)
+        #expect(hello.listenerError == .lowOrderPoint && hello.failedOnBothSides)
         let answer = Exchange(Fixture.dialer(), Fixture.listener(), changeAnswer: { $0.replacing(48..<80, with: point) })
-        #expect(answer.dialerError == .lowOrderPoint && answer.isSucceededNowhere)
+        #expect(answer.dialerError == .lowOrderPoint && answer.failedOnBothSides)
     }
 
     @Test func everyFlippedBitFails() {
@@ -139,7 +139,7 @@ import PeerCacheTestTraits
         _ = listenerAnswered.answer(to: honest.hello)
         for bit in 0..<HandshakeSize.hello * 8 {
             let exchange = Exchange(Fixture.dialer(), Fixture.listener(), changeHello: { $0.flipping(bit: bit) })
-            #expect(exchange.isSucceededNowhere, "hello bit \(bit)")
+            #expect(exchange.failedOnBothSides, "hello bit \(bit)")
         }
         for bit in 0..<HandshakeSize.answer * 8 {
             var dialer = Fixture.dialer()
@@ -162,7 +162,7 @@ import PeerCacheTestTraits
         #expect(stranger.listenerError == .wrongProof)
         let impostor = Exchange(
             Fixture.dialer(), Fixture.listener(), changeAnswer: { $0.replacing(80..<96, with: Fixture.dialer().hello[96..<112]) })
-        #expect(impostor.isSucceededNowhere && impostor.dialerError == .wrongProof)
+        #expect(impostor.failedOnBothSides && impostor.dialerError == .wrongProof)
     }
 }
 

@@ -53,7 +53,7 @@ struct Exchange {
     var refusal: HandshakeRefusal?
 
     /// Whether neither side accepted the other.
-    var isSucceededNowhere: Bool { dialerResult == nil && listenerResult == nil }
+    var failedOnBothSides: Bool { dialerResult == nil && listenerResult == nil }
 
     /// Runs the handshake. The closures act as an attacker on the network who can modify each message.
     init(

@@ -43,7 +43,7 @@ import PeerCacheTestTraits
     @Test func secretAndInsecureNeverAcceptEachOther() {
         let secret = Fixture.configuration(Fixture.dialerID), open = Fixture.configuration(Fixture.listenerID, .insecure)
         let dialsOpen = Exchange(Fixture.dialer(secret), Fixture.listener(open))
-        #expect(dialsOpen.isSucceededNowhere && dialsOpen.refusal == .secret)
+        #expect(dialsOpen.failedOnBothSides && dialsOpen.refusal == .secret)
         // This holds even if an attacker on the network rewrites the key IDs, the cluster tags and the ciphers.
         let secretIDs = Array(Fixture.dialer(secret).hello[16..<32])
         let openIDs = Array(Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)).hello[16..<32])
@@ -51,13 +51,13 @@ import PeerCacheTestTraits
             Fixture.dialer(secret), Fixture.listener(open),
             changeHello: { $0.replacing(16..<32, with: openIDs).replacing(64..<96, with: [UInt8](repeating: 0, count: 32)) },
             changeAnswer: { $0.replacing(8..<16, with: secretIDs[..<8]).replacing(3..<4, with: [1]) })
-        #expect(downgraded.isSucceededNowhere && downgraded.dialerError == .lowOrderPoint)
+        #expect(downgraded.failedOnBothSides && downgraded.dialerError == .lowOrderPoint)
         let upgraded = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID)),
             changeHello: { $0.replacing(16..<32, with: secretIDs).replacing(13..<14, with: [1]) },
             changeAnswer: { $0.replacing(8..<16, with: openIDs[..<8]) })
-        #expect(upgraded.isSucceededNowhere && upgraded.listenerError == .lowOrderPoint)
+        #expect(upgraded.failedOnBothSides && upgraded.listenerError == .lowOrderPoint)
     }
 
     @Test func malformedMessagesCloseWithoutResponse() {

@@ -36,9 +36,9 @@ import PeerCacheTestTraits
         let dialer = try await TransportBench(PeerID(high: 2, low: 2), clock: isDialledByTheOneAhead ? wrong : running) {
             $0.discovery = { [seed] }
         }
-        for await _ in (isDialledByTheOneAhead ? dialer : listener).transport.timeLosses { break }
-        #expect(!running.startOver())
-        #expect(wrong.startOver())
+        for await _ in (isDialledByTheOneAhead ? dialer : listener).transport.clockResets { break }
+        #expect(!running.adoptClusterTime())
+        #expect(wrong.adoptClusterTime())
         #expect(wrong.reading() >> 16 < ClusterClock.wallMilliseconds + Self.aheadMilliseconds / 2)
         #expect(running.reading() >> 16 < ClusterClock.wallMilliseconds + Self.aheadMilliseconds / 2)
         await dialer.stop()
@@ -50,7 +50,7 @@ import PeerCacheTestTraits
         #expect(clock.mint(above: 0, until: now - 1) == nil)
         #expect(clock.mint(above: 0, until: now + 60_000) != nil)
         // Both the hybrid clock and the `above` argument can be ahead of the wall clock.
-        #expect(clock.hear((now + 5_000) << 16))
+        #expect(clock.merge((now + 5_000) << 16))
         #expect(clock.mint(above: 0, until: now + 4_000) == nil)
         #expect(clock.mint(above: (now + 8_000) << 16, until: now + 7_000) == nil)
         #expect(clock.reading() >> 16 >= now + 8_000, "who is refused is told that")

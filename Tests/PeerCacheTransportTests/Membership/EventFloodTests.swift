@@ -13,7 +13,7 @@ import PeerCacheTestTraits
             let dead = Member(
                 MemberRecord(id: TransportBench.id, address: bench.address), status: .dead, cause: .silent,
                 since: bench.transport.clock.reading())
-            let accusation = OwnedMessage.gossip(.claims(placement: 0, [MemberClaim(dead, withRecord: false)]))
+            let accusation = OwnedMessage.gossip(.updates(placement: 0, [MemberUpdate(dead, withRecord: false)]))
             let newcomers = (10_001...12_000).map { number in
                 var record = MemberRecord(id: PeerID(high: UInt64(number), low: UInt64(number)), address: ClosedPorts.first)
                 record.weight = 0

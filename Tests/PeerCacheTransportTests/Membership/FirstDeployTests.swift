@@ -18,7 +18,7 @@ import PeerCacheTestTraits
                 benches.append(
                     try await TransportBench(PeerID(high: UInt64(number), low: UInt64(number))) {
                         $0.advertisedHost = "pod-\(number).test"
-                        $0.gossip.isListed = true
+                        $0.gossip.expectsOwnAddressInDiscovery = true
                         $0.gossip.searchMax = .milliseconds(1)
                         $0.discovery = {
                             try await AddressResolver.services(of: "_cache._tcp.shop.", serverPort: server) { host, port in
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
         let port = Lock<UInt16?>(nil)
         let bench = try await TransportBench {
             $0.advertisedHost = host
-            $0.gossip.isListed = true
+            $0.gossip.expectsOwnAddressInDiscovery = true
             $0.discovery = {
                 guard let own = port.withLock({ $0 }) else { return [] }
                 return try await AddressResolver.addresses(of: "localhost", port: own)

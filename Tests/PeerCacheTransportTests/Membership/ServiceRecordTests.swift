@@ -48,7 +48,7 @@ import PeerCacheTestTraits
         let lines = Recorder<String>()
         let bench = try await TransportBench {
             $0.logger = Logger(label: "test") { _ in LineRecorder(lines: lines) }
-            $0.discoveryMax = .milliseconds(50)
+            $0.discoveryTimeout = .milliseconds(50)
             $0.gossip.resolveEveryAlone = .milliseconds(100)
             $0.discovery = {
                 asked.withLock { $0 += 1 }

@@ -24,7 +24,7 @@ import PeerCacheTestTraits
         await bench.stop()
         let messages = try await heard
         let left = messages.firstIndex { message in
-            guard case .gossip(.claims(_, let claims)) = message else { return false }
+            guard case .gossip(.updates(_, let claims)) = message else { return false }
             return claims.contains { $0.id == TransportBench.id && $0.status == .left }
         }
         #expect(left != nil)
@@ -37,6 +37,6 @@ import PeerCacheTestTraits
         let bench = try await TransportBench { $0.group = group }
         try await group.shutdownGracefully()
         await bench.stop()
-        await #expect(throws: EventLoopsEnded.self) { try await TransportBench { $0.group = group } }
+        await #expect(throws: EventLoopShutDownError.self) { try await TransportBench { $0.group = group } }
     }
 }

@@ -30,7 +30,7 @@ import PeerCacheTestTraits
         let relay = try await Relay(to: listener.port), seed = relay.address
         let dialer = try await TransportBench(Self.dialer) { configuration in
             configuration.discovery = { [seed] }
-            configuration.gossip.foreignRest = .milliseconds(100)
+            configuration.gossip.foreignCooldown = .milliseconds(100)
             configureDialer(&configuration)
         }
         do { try await body(dialer, listener, relay) } catch { Issue.record(error) }

@@ -9,7 +9,7 @@ extension Scenario {
         scenario.quality = LinkQuality(lossPercent: [0, 0, 0, 1, 2, 5][random.below(6)])
         if random.below(4) == 0 { scenario.quality.burstsPerMillion = 2_000 }
         if random.below(5) == 0 {
-            scenario.carriage = .messages
+            scenario.transport = .messages
             scenario.quality.duplicatesPerMillion = 20_000
         }
         scenario.startSpread = [0, 1_000_000, second][random.below(3)]

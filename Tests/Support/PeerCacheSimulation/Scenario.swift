@@ -3,7 +3,7 @@ internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// How gossip is transported: entirely over streams, or with probes and gossip sent as datagrams that may be lost.
-package enum Carriage: String, Hashable, Sendable { case streams, messages }
+package enum GossipTransport: String, Hashable, Sendable { case streams, messages }
 
 /// The configuration and faults of a ``SimulatedCluster`` run. Together with the seed, it determines the whole run.
 ///
@@ -21,7 +21,7 @@ package struct Scenario: Hashable, Sendable {
     }
     /// The number of seats on which a process starts at the beginning.
     package var peers: Int
-    package var carriage = Carriage.streams
+    package var transport = GossipTransport.streams
     package var quality = LinkQuality()
     package var configuration = GossipConfiguration()
     /// The initial processes start at random times within this many nanoseconds.
@@ -95,7 +95,7 @@ extension Scenario: CustomStringConvertible {
         let milliseconds = { (time: Int64) in "\(time / 1_000_000) ms" }
         let lines = faults.map { "  \(milliseconds($0.at)): \($0.fault)" }.joined(separator: "\n")
         return """
-            \(peers) peers on \(carriage), loss \(quality.lossPerMillion) and bursts \(quality.burstsPerMillion) per million, \
+            \(peers) peers on \(transport), loss \(quality.lossPerMillion) and bursts \(quality.burstsPerMillion) per million, \
             starts within \(milliseconds(startSpread)), \(milliseconds(length)) long
             \(lines)
             """

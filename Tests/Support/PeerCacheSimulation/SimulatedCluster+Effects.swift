@@ -22,7 +22,7 @@ extension SimulatedCluster {
         let stream = network.makeStream(from: peer.seat)
         stream.ends[0].process = peer.number
         stream.ends[0].connection = id
-        if peer.dials.updateValue(stream, forKey: id) != nil { violate("peer \(peer.number) used connection \(id) twice") }
+        if peer.dials.updateValue(stream, forKey: id) != nil { recordViolation("peer \(peer.number) used connection \(id) twice") }
         counts.dials += 1
         counts.dialsMax = max(counts.dialsMax, peer.dials.count)
         network.schedule(.dialLimit(stream), at: time + limit)
@@ -39,7 +39,7 @@ extension SimulatedCluster {
         mix(.send, frame.withUnsafeBytes { publicHash($0) }, connection ?? 0, peer)
         let chosen = connection.flatMap { peer.connections[$0] } ?? peer.byPeer[to]?.last.flatMap { peer.connections[$0] }
         guard let (stream, end) = chosen else { return counts.unsent += 1 }
-        if scenario.carriage == .messages, !message.isTable {
+        if scenario.transport == .messages, !message.isTable {
             network.sendMessage(frame, stream, to: 1 - end)
         } else {
             network.send(.frame(frame), bytes: bytes, on: stream, from: end)
@@ -108,7 +108,7 @@ extension GossipMessage {
     }
 }
 
-extension GossipMachine.Evidence {
+extension GossipMachine.ConnectionOutcome {
     /// The number that represents this evidence in the trace hash.
     var code: UInt64 {
         switch self {

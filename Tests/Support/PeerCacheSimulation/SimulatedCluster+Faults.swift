@@ -9,7 +9,7 @@ extension SimulatedCluster {
     /// Injects a fault now, and reverts it later if it has a duration. Returns false if the fault had no target.
     @discardableResult package func apply(_ fault: Fault) -> Bool {
         let isDone = perform(fault)
-        if isDone { counts.faultsDone += 1 } else { counts.faultsIdle += 1 }
+        if isDone { counts.faultsApplied += 1 } else { counts.faultsSkipped += 1 }
         return isDone
     }
 
@@ -40,7 +40,7 @@ extension SimulatedCluster {
         case .update(let seat):
             guard let number = process(on: seat) else { return false }
             let metadata = (0..<512).map { _ in UInt8(truncatingIfNeeded: random.next()) }
-            gate(.command(.update(metadata: metadata, weight: nil)), peers[number])
+            submit(.command(.update(metadata: metadata, weight: nil)), peers[number])
             return true
         case .cutOneWay(let from, let to, let duration):
             guard from != to, max(from, to) < network.hosts.count else { return false }
@@ -118,7 +118,7 @@ extension SimulatedCluster {
 
     func end(_ peer: SimulatedPeer, isSilent: Bool) {
         peer.isUp = false
-        peer.held.removeAll()
+        peer.pendingInputs.removeAll()
         network.hosts[peer.seat].process = -1
         let open = peer.openConnections.compactMap { peer.connections[$0] }
         let dials = peer.dials.keys.sorted().compactMap { peer.dials[$0] }.map { (stream: $0, end: 0) }
@@ -150,17 +150,17 @@ extension SimulatedCluster {
 
     private func slow(_ seat: Int, _ slowness: Int64, _ duration: Int64) -> Bool {
         guard let number = process(on: seat) else { return false }
-        peers[number].slowness = slowness
+        peers[number].maxInputDelay = slowness
         disturb(seat, for: duration)
-        return undo(after: duration) { $0.peers[number].slowness = 0 }
+        return undo(after: duration) { $0.peers[number].maxInputDelay = 0 }
     }
 
     /// Leaves gracefully. The peer announces its departure, stops after half a second of handoff, and exits one second later.
     private func leave(seat: Int) -> Bool {
         guard let number = process(on: seat), !peers[number].hasLeft else { return false }
         peers[number].hasLeft = true
-        gate(.command(.leave), peers[number])
-        after(500_000_000) { $0.gate(.command(.stopped), $0.peers[number]) }
+        submit(.command(.leave), peers[number])
+        after(500_000_000) { $0.submit(.command(.stopped), $0.peers[number]) }
         return undo(after: 1_500_000_000) { if $0.peers[number].isUp { $0.end($0.peers[number], isSilent: false) } }
     }
 
@@ -182,7 +182,7 @@ extension SimulatedCluster {
         for connection in peer.openConnections {
             guard let (stream, end) = peer.connections[connection] else { continue }
             network.abort(stream, end: end)
-            gate(.evidence(connection, .resetByPeer), peer)
+            submit(.evidence(connection, .resetByPeer), peer)
         }
         return true
     }
@@ -226,7 +226,7 @@ extension SimulatedCluster {
             discovery[seat] = .right
         }
         for peer in peers where peer.isUp {
-            peer.slowness = 0
+            peer.maxInputDelay = 0
             resume(peer)
         }
     }

@@ -10,41 +10,41 @@ extension SimulatedCluster {
         case .joined(let record):
             counts.joined += 1
             if let subject = numbers[record.id], peers[subject].isStranger != peer.isStranger {
-                violate("peer \(peer.number) accepted peer \(subject) of another cluster as a member")
+                recordViolation("peer \(peer.number) accepted peer \(subject) of another cluster as a member")
             }
         case .suspected: counts.suspected += 1
         case .refuted: counts.refuted += 1
         case .returned: counts.returned += 1
         case .left: counts.left += 1
-        case .duplicateIdentity: redraw(peer)
+        case .duplicateIdentity: restartWithNewIdentity(peer)
         case .addressUnreachable: counts.unreachable += 1
         case .dead(let id, let cause):
             counts.dead += 1
-            noteVerdict(id, cause, by: peer)
+            recordDeath(id, cause, by: peer)
         default: break
         }
         onEvent?(peer.number, event)
     }
 
     /// Handles a duplicate identity as the machine's owner must: by joining again with a new identity and a new machine.
-    private func redraw(_ peer: SimulatedPeer) {
-        if !cloned.contains(peer.id) { violate("peer \(peer.number) wrongly detected a duplicate of its identity") }
+    private func restartWithNewIdentity(_ peer: SimulatedPeer) {
+        if !cloned.contains(peer.id) { recordViolation("peer \(peer.number) wrongly detected a duplicate of its identity") }
         after(1_000_000) { cluster in
             guard peer.isUp else { return }
-            cluster.counts.redrawn += 1
+            cluster.counts.identityChanges += 1
             cluster.end(peer, isSilent: false)
             cluster.start(seat: peer.seat)
         }
     }
 
-    private func noteVerdict(_ id: PeerID, _ cause: DeathCause, by peer: SimulatedPeer) {
+    private func recordDeath(_ id: PeerID, _ cause: DeathCause, by peer: SimulatedPeer) {
         guard let subject = numbers[id], !cloned.contains(id), peers[subject].isUp, !peers[subject].hasLeft else { return }
         let incarnation = peer.machine.snapshot().member(id)?.record.incarnation ?? 0
-        if let last = judged[id], last >= incarnation { return }
-        judged[id] = incarnation
+        if let last = reportedIncarnations[id], last >= incarnation { return }
+        reportedIncarnations[id] = incarnation
         let isExcused = disturbedUntil[peers[subject].seat] > time
-        wrongVerdicts.append(
-            WrongVerdict(
+        falsePositives.append(
+            FalsePositive(
                 at: time, observer: peer.number, subject: subject, cause: cause, incarnation: incarnation, isExcused: isExcused))
     }
 
@@ -70,51 +70,55 @@ extension SimulatedCluster {
         var position = 0, present = 0
         for member in view.members {
             let now = KnownMember(id: member.record.id, incarnation: member.record.incarnation, status: member.status)
-            if let last = known.last, last.id >= now.id { violate("peer \(peer.number) has an unsorted member table") }
+            if let last = known.last, last.id >= now.id { recordViolation("peer \(peer.number) has an unsorted member table") }
             known.append(now)
             if member.status.isPresent { present += 1 }
             while position < peer.known.count, peer.known[position].id < now.id { position += 1 }
             if position < peer.known.count, peer.known[position].id == now.id {
-                checkStep(from: peer.known[position], to: now, at: peer)
+                checkTransition(from: peer.known[position], to: now, at: peer)
             }
-            checkBelief(member, at: peer)
+            checkProvenance(member, at: peer)
         }
         if let ownMember = view.member(peer.id) {
             if ownMember.status == .dead || ownMember.status == .suspect {
-                violate("peer \(peer.number) considers itself \(ownMember.status)")
+                recordViolation("peer \(peer.number) considers itself \(ownMember.status)")
             }
         } else {
-            violate("peer \(peer.number) is not in its own table")
+            recordViolation("peer \(peer.number) is not in its own table")
         }
         let departed = view.members.count - present
         if departed > max(scenario.configuration.departedMax, 4 * max(1, present)) {
-            violate("peer \(peer.number) keeps \(departed) departed members with only \(present) present")
+            recordViolation("peer \(peer.number) keeps \(departed) departed members with only \(present) present")
         }
         peer.known = known
     }
 
     /// Checks that incarnations never decrease and that stale gossip does not revive a dead or departed member.
-    private func checkStep(from old: KnownMember, to new: KnownMember, at peer: SimulatedPeer) {
+    private func checkTransition(from old: KnownMember, to new: KnownMember, at peer: SimulatedPeer) {
         let subject = { "of \(self.numbers[new.id].map(String.init) ?? new.id.description) at peer \(peer.number)" }
-        if new.incarnation < old.incarnation { violate("incarnation \(subject()) fell from \(old.incarnation) to \(new.incarnation)") }
-        if old.status == .left, new.status != .left { violate("a member that had left came back as \(new.status), \(subject())") }
+        if new.incarnation < old.incarnation {
+            recordViolation("incarnation \(subject()) fell from \(old.incarnation) to \(new.incarnation)")
+        }
+        if old.status == .left, new.status != .left { recordViolation("a member that had left came back as \(new.status), \(subject())") }
         if old.status == .dead, new.status != .dead, new.status != .left, new.incarnation <= old.incarnation {
-            violate("dead became \(new.status) at incarnation \(new.incarnation), \(subject())")
+            recordViolation("dead became \(new.status) at incarnation \(new.incarnation), \(subject())")
         }
         if old.status == .leaving, new.status == .suspect || new.status == .alive, new.incarnation <= old.incarnation {
-            violate("leaving became \(new.status) at incarnation \(new.incarnation), \(subject())")
+            recordViolation("leaving became \(new.status) at incarnation \(new.incarnation), \(subject())")
         }
     }
 
     /// Checks that incarnations and the statuses `leaving` and `left` originate from the member itself.
-    private func checkBelief(_ member: Member, at peer: SimulatedPeer) {
-        guard let number = numbers[member.record.id] else { return violate("peer \(peer.number) knows a member that never started") }
+    private func checkProvenance(_ member: Member, at peer: SimulatedPeer) {
+        guard let number = numbers[member.record.id] else {
+            return recordViolation("peer \(peer.number) knows a member that never started")
+        }
         let subject = peers[number]
         if !cloned.contains(member.record.id), member.record.incarnation > subject.machine.me.incarnation {
-            violate("peer \(peer.number) has \(number) at incarnation \(member.record.incarnation), which was never issued")
+            recordViolation("peer \(peer.number) has \(number) at incarnation \(member.record.incarnation), which was never issued")
         }
         if member.status == .leaving || member.status == .left, !subject.hasLeft {
-            violate("peer \(peer.number) considers \(number) \(member.status), but that peer never announced it")
+            recordViolation("peer \(peer.number) considers \(number) \(member.status), but that peer never announced it")
         }
     }
 
@@ -126,23 +130,25 @@ extension SimulatedCluster {
         advance(to: scenario.length)
         heal()
         let healed = advance(upTo: scenario.healLimit, step: 250_000_000) { $0.agrees }
-        if healed == nil { violate("views differ \(scenario.healLimit / 1_000_000_000) s after the network healed") }
+        if healed == nil { recordViolation("views differ \(scenario.healLimit / 1_000_000_000) s after the network healed") }
         // The views must still agree after all timers from the last faults have fired, without further deaths in between.
         advance(by: 20_000_000_000)
-        if healed != nil, !agrees { violate("views diverged again after converging") }
+        if healed != nil, !agrees { recordViolation("views diverged again after converging") }
         // An accusation that never reached its target expires after at most 18 s, or 8 times that on a peer with poor local health.
-        if present.contains(where: { !peers[$0].machine.isCalm }) {
+        if present.contains(where: { !peers[$0].machine.isQuiescent }) {
             _ = advance(upTo: 150_000_000_000, step: 250_000_000) { cluster in
-                cluster.present.allSatisfy { cluster.peers[$0].machine.isCalm }
+                cluster.present.allSatisfy { cluster.peers[$0].machine.isQuiescent }
             }
         }
-        for number in present where !peers[number].machine.isCalm { violate("peer \(number) is not quiescent long after the last fault") }
-        checkTables()
-        for verdict in wrongVerdicts where !verdict.isExcused {
-            violate("peer \(verdict.observer) declared \(verdict.subject) dead (\(verdict.cause)) although no fault affected it")
+        for number in present where !peers[number].machine.isQuiescent {
+            recordViolation("peer \(number) is not quiescent long after the last fault")
         }
-        if counts.messages == 0 || present.count > 1 && counts.joined == 0 { violate("the run exercised nothing") }
-        if !scenario.faults.isEmpty, counts.faultsDone == 0 { violate("no fault had a target") }
+        checkTables()
+        for verdict in falsePositives where !verdict.isExcused {
+            recordViolation("peer \(verdict.observer) declared \(verdict.subject) dead (\(verdict.cause)) although no fault affected it")
+        }
+        if counts.messages == 0 || present.count > 1 && counts.joined == 0 { recordViolation("the run exercised nothing") }
+        if !scenario.faults.isEmpty, counts.faultsApplied == 0 { recordViolation("no fault had a target") }
         return violations
     }
 }

@@ -10,7 +10,7 @@ extension SimulatedCluster {
     func input(_ input: GossipMachine.Input, to peer: SimulatedPeer) {
         let now = Instant(nanoseconds: time, hlc: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
         counts.inputs += 1
-        noteSpin(of: peer)
+        detectLivelock(of: peer)
         var newEffects: [GossipMachine.Effect] = []
         swap(&newEffects, &effects)
         peer.machine.handle(input, now: now, into: &newEffects)
@@ -22,10 +22,10 @@ extension SimulatedCluster {
         checkTable(of: peer)
     }
 
-    private func noteSpin(of peer: SimulatedPeer) {
+    private func detectLivelock(of peer: SimulatedPeer) {
         if peer.lastInputAt != time { (peer.lastInputAt, peer.inputsNow) = (time, 0) }
         peer.inputsNow += 1
-        if peer.inputsNow == 100_000 { violate("peer \(peer.number) handled 100,000 inputs without time advancing") }
+        if peer.inputsNow == 100_000 { recordViolation("peer \(peer.number) handled 100,000 inputs without time advancing") }
     }
 
     private func setTimer(of peer: SimulatedPeer) {
@@ -46,13 +46,13 @@ extension SimulatedCluster {
 
     // MARK: Network events
 
-    func take(_ happening: SimulatedNetwork.Happening) {
+    func take(_ happening: SimulatedNetwork.ProcessEvent) {
         switch happening {
-        case .connected(let stream): gate(.connected(stream), peers[stream.ends[0].process])
+        case .connected(let stream): submit(.connected(stream), peers[stream.ends[0].process])
         case .refused(let stream): endDial(stream, .refused)
         case .delivered(let payload, let stream, let end):
-            gate(.delivered(payload, stream, end: end), peers[stream.ends[end].process])
-        case .message(let frame, let stream, let end): gate(.message(frame, stream, end: end), peers[stream.ends[end].process])
+            submit(.delivered(payload, stream, end: end), peers[stream.ends[end].process])
+        case .message(let frame, let stream, let end): submit(.message(frame, stream, end: end), peers[stream.ends[end].process])
         case .reset(let stream, let end): endConnection(stream, end, .resetByPeer)
         case .expired(let stream, let end):
             if stream.ends[0].stage != .established, end == 0, peers[stream.ends[0].process].dials[stream.ends[0].connection] != nil {
@@ -78,35 +78,35 @@ extension SimulatedCluster {
             if peers[process].pauseGeneration == generation { resume(peers[process]) }
         case .slow(let process):
             let peer = peers[process]
-            if peer.isUp, !peer.isPaused, !peer.held.isEmpty { handle(peer.held.removeFirst(), at: peer) }
-        case .discovered(let process): gate(.discovered, peers[process])
+            if peer.isUp, !peer.isPaused, !peer.pendingInputs.isEmpty { handle(peer.pendingInputs.removeFirst(), at: peer) }
+        case .discovered(let process): submit(.discovered, peers[process])
         case .action(let number): act(number)
         }
     }
 
-    private func endDial(_ stream: SimulatedStream, _ evidence: GossipMachine.Evidence) {
+    private func endDial(_ stream: SimulatedStream, _ evidence: GossipMachine.ConnectionOutcome) {
         let peer = peers[stream.ends[0].process]
         guard peer.dials.removeValue(forKey: stream.ends[0].connection) != nil else { return }
-        gate(.evidence(stream.ends[0].connection, evidence), peer)
+        submit(.evidence(stream.ends[0].connection, evidence), peer)
     }
 
-    private func endConnection(_ stream: SimulatedStream, _ end: Int, _ evidence: GossipMachine.Evidence) {
+    private func endConnection(_ stream: SimulatedStream, _ end: Int, _ evidence: GossipMachine.ConnectionOutcome) {
         let process = stream.ends[end].process
         guard process >= 0 else { return }
         let peer = peers[process], connection = stream.ends[end].connection
         peer.handshakes[stream.number] = nil
         guard peer.connections[connection]?.stream === stream else { return }
-        gate(.evidence(connection, evidence), peer)
+        submit(.evidence(connection, evidence), peer)
     }
 
     // MARK: Paused and slow processes
 
-    func gate(_ held: SimulatedPeer.Held, _ peer: SimulatedPeer) {
+    func submit(_ held: SimulatedPeer.PendingInput, _ peer: SimulatedPeer) {
         guard peer.isUp else { return }
-        if peer.isPaused { return peer.held.append(held) }
-        guard peer.slowness > 0 || !peer.held.isEmpty else { return handle(held, at: peer) }
-        peer.held.append(held)
-        peer.busyUntil = max(time, peer.busyUntil) + random.duration(0...max(1, peer.slowness))
+        if peer.isPaused { return peer.pendingInputs.append(held) }
+        guard peer.maxInputDelay > 0 || !peer.pendingInputs.isEmpty else { return handle(held, at: peer) }
+        peer.pendingInputs.append(held)
+        peer.busyUntil = max(time, peer.busyUntil) + random.duration(0...max(1, peer.maxInputDelay))
         network.schedule(.slow(process: peer.number), at: peer.busyUntil)
     }
 
@@ -116,14 +116,14 @@ extension SimulatedCluster {
         peer.isPaused = false
         let ticksFirst = random.next() & 1 == 0
         if ticksFirst, let deadline = peer.deadline, deadline <= time { input(.tick, to: peer) }
-        let held = peer.held
-        peer.held.removeAll()
+        let held = peer.pendingInputs
+        peer.pendingInputs.removeAll()
         for item in held { handle(item, at: peer) }
         peer.wakesAt = nil
         setTimer(of: peer)
     }
 
-    private func handle(_ held: SimulatedPeer.Held, at peer: SimulatedPeer) {
+    private func handle(_ held: SimulatedPeer.PendingInput, at peer: SimulatedPeer) {
         switch held {
         case .connected(let stream):
             guard stream.ends[0].stage == .connected else { return }
@@ -211,7 +211,7 @@ extension SimulatedCluster {
     private func take(_ frame: [UInt8], _ stream: SimulatedStream, _ end: Int, at peer: SimulatedPeer) {
         let sender = peers[stream.ends[1 - end].process].id, connection = stream.ends[end].connection
         let messages = frame.withUnsafeBytes { decoded(UnsafeRawBufferPointer(rebasing: $0.dropFirst(4)), for: peer) }
-        if messages.isEmpty { violate("a frame of peer \(stream.ends[1 - end].process) was refused") }
+        if messages.isEmpty { recordViolation("a frame of peer \(stream.ends[1 - end].process) was refused") }
         for message in messages where peer.isUp { input(.message(message, from: sender, on: connection), to: peer) }
     }
 

@@ -33,8 +33,8 @@ package final class SimulatedCluster {
     /// The first 32 invariant violations, with their times.
     package internal(set) var violations: [String] = []
     /// The running processes that were declared dead, recorded once per ID and incarnation.
-    package internal(set) var wrongVerdicts: [WrongVerdict] = []
-    var judged: [PeerID: UInt32] = [:]  // Never iterated, to keep runs deterministic.
+    package internal(set) var falsePositives: [FalsePositive] = []
+    var reportedIncarnations: [PeerID: UInt32] = [:]  // Never iterated, to keep runs deterministic.
     /// A running hash of the machines' inputs and effects, which tests use to check determinism.
     package internal(set) var trace: UInt64 = 0
 
@@ -140,7 +140,7 @@ package final class SimulatedCluster {
             counts.starts += 1
             input(.command(.join), to: peer)
         } catch {
-            violate("the configuration was refused: \(error)")
+            recordViolation("the configuration was refused: \(error)")
             return nil
         }
         return number
@@ -188,7 +188,7 @@ package final class SimulatedCluster {
         present.count { view($0).member(peers[number].id)?.status.isPresent == true }
     }
 
-    func violate(_ text: @autoclosure () -> String) {
+    func recordViolation(_ text: @autoclosure () -> String) {
         if violations.count < 32 { violations.append("\(time / 1_000) µs: \(text())") }
     }
 }
@@ -206,16 +206,16 @@ package struct SimulationCounts: Hashable, Sendable {
     package var dialsMax = 0
     /// Messages that were not sent because there was no connection.
     package var unsent = 0
-    package var faultsDone = 0, faultsIdle = 0
+    package var faultsApplied = 0, faultsSkipped = 0
     /// Processes that restarted with a new identity after detecting a duplicate.
-    package var redrawn = 0
+    package var identityChanges = 0
     /// Warnings that a peer's advertised address is unreachable.
     package var unreachable = 0
     package var largestMessage = 0
 }
 
 /// A false positive of the failure detector: a running process was declared dead.
-package struct WrongVerdict: Hashable, Sendable {
+package struct FalsePositive: Hashable, Sendable {
     package var at: Int64
     package var observer: Int
     package var subject: Int

@@ -9,7 +9,7 @@ internal import PeerCacheTestTools
 /// whole run.
 package struct SimulatedEverywhere {
     /// Deliberate implementation bugs that the checks must detect.
-    package enum Mistake: Sendable {
+    package enum Mutant: Sendable {
         /// An instance sends its value to any requester, even one that is not a known member.
         case answersStrangers
         /// An instance confirms a value to a requester that has a different member list.
@@ -30,7 +30,7 @@ package struct SimulatedEverywhere {
         /// The member list, derived lazily from `table`.
         var members: EverywhereMachine.Members?
         /// The time at which each member was first found unreachable.
-        var missedSince: [PeerID: Int64] = [:]
+        var unreachableSince: [PeerID: Int64] = [:]
         var isAlive = true, isCut = false
         /// Whether the instance runs an older library version that does not support `Everywhere` values.
         var isOld = false
@@ -61,11 +61,11 @@ package struct SimulatedEverywhere {
     }
 
     private var random: SeededRandom
-    private let seed: UInt64, mistake: Mistake?
+    private let seed: UInt64, mistake: Mutant?
     private var queue = EventQueue<Event>()
     private var now: Int64 = 0
     private var peers: [Peer] = []
-    private var places: [PeerID: Int] = [:]  // Never iterated, to keep runs deterministic.
+    private var indexByID: [PeerID: Int] = [:]  // Never iterated, to keep runs deterministic.
     private var calls: [UInt64: Call] = [:]
     private var lastCall: UInt64 = 0
     private var reloads: [Reload] = []
@@ -77,15 +77,15 @@ package struct SimulatedEverywhere {
     private var lastLoad = (peer: -1, number: 0 as UInt64)
     private var isQuiet = false
     /// Suppresses other faults while the simulator waits for the instances to converge after a kill.
-    private var isWatching = false
+    private var isAwaitingConvergence = false
     private let quality: LinkQuality
     /// The first failed check, or nil if there is none.
     package private(set) var problem: String?
     package private(set) var loads = 0, confirmed = 0, kills = 0, cuts = 0
     /// The number of kills at which only some of the other instances had received the new value.
-    package private(set) var halves = 0
+    package private(set) var partialReloads = 0
 
-    package init(seed: UInt64, mistake: Mistake? = nil) {
+    package init(seed: UInt64, mistake: Mutant? = nil) {
         (self.seed, self.mistake, random) = (seed, mistake, SeededRandom(seed: seed))
         quality = LinkQuality(lossPercent: seed % 3 == 0 ? 2 : 0)
     }
@@ -101,8 +101,10 @@ package struct SimulatedEverywhere {
         heal()
         run(until: 155_000 * Self.millisecond)
         let alive = peers.filter { $0.isAlive && !$0.isOld }
-        if Set(alive.map(\.machine.held)).count > 1 { fail("instances have different values: \(alive.map(\.machine.held.clock))") }
-        if alive.contains(where: { $0.machine.held == .zero }) { fail("an instance has no value") }
+        if Set(alive.map(\.machine.latestStamp)).count > 1 {
+            fail("instances have different values: \(alive.map(\.machine.latestStamp.clock))")
+        }
+        if alive.contains(where: { $0.machine.latestStamp == .zero }) { fail("an instance has no value") }
     }
 
     private mutating func run(until end: Int64) {
@@ -134,7 +136,7 @@ package struct SimulatedEverywhere {
             peer.isApart = peers[first].isApart
         }
         peers.append(peer)
-        places[id] = index
+        indexByID[id] = index
         queue.push(.step(index), at: now)
         queue.push(.gossip(index), at: now + random.duration(0...100) * Self.millisecond)
     }
@@ -143,18 +145,18 @@ package struct SimulatedEverywhere {
         one == other || peers[one].isAlive && peers[other].isAlive && !peers[one].isCut && !peers[other].isCut
     }
 
-    private func index(of id: PeerID) -> Int? { places[id] }
+    private func index(of id: PeerID) -> Int? { indexByID[id] }
 
     /// Marks members that have long been unreachable as gone, refutes this peer's own death, and sends the table to a random member.
     private mutating func gossip(_ index: Int) {
         let table = peers[index].table, ids = table.keys.sorted()
         for id in ids where table[id]! % 2 == 0 && id != peers[index].id {
             guard let other = self.index(of: id), !reaches(index, other) else {
-                peers[index].missedSince[id] = nil
+                peers[index].unreachableSince[id] = nil
                 continue
             }
-            let since = peers[index].missedSince[id] ?? now
-            peers[index].missedSince[id] = since
+            let since = peers[index].unreachableSince[id] ?? now
+            peers[index].unreachableSince[id] = since
             // A killed process refuses connections, so it is detected sooner than an unresponsive one.
             if now - since > (peers[other].isAlive ? 6_000 : 600) * Self.millisecond { peers[index].table[id]! += 1 }
         }
@@ -191,14 +193,14 @@ package struct SimulatedEverywhere {
                 return .init(me: peer.id, others: present.filter { $0 != peer.id }, electable: present, digest: digest)
             }()
         peers[index].members = members
-        peers[index].machine.follow(digest: members.digest) { members }
+        peers[index].machine.updateMembers(digest: members.digest) { members }
     }
 
     // MARK: Faults
 
     private mutating func fault() {
         let alive = peers.indices.filter { peers[$0].isAlive && !peers[$0].isOld }
-        guard !isWatching else { return }
+        guard !isAwaitingConvergence else { return }
         let one = alive[random.below(alive.count)]
         version += 1
         switch random.below(10) {
@@ -219,20 +221,23 @@ package struct SimulatedEverywhere {
 
     /// Kills an instance while its reloaded value is spreading. The others must soon converge without another load.
     private mutating func kill(_ one: Int) {
-        isWatching = true
-        defer { isWatching = false }
+        isAwaitingConvergence = true
+        defer { isAwaitingConvergence = false }
         reload(one)
         let number = reloads.last?.number ?? 0, end = now + 700 * Self.millisecond
         while now < end, lastLoad != (one, number) { run(until: now + Self.millisecond) }
         run(until: now + random.duration(0...4) * Self.millisecond)
-        let updatedCount = peers.filter { $0.isAlive && !$0.isOld && $0.machine.held == peers[one].machine.held }.count
+        let updatedCount = peers.filter { $0.isAlive && !$0.isOld && $0.machine.latestStamp == peers[one].machine.latestStamp }.count
         let others = peers.filter { $0.isAlive && !$0.isOld }.count
-        if updatedCount > 1, updatedCount < others { halves += 1 }
+        if updatedCount > 1, updatedCount < others { partialReloads += 1 }
         peers[one].isAlive = false
         reloads.removeAll { $0.peer == one }
         kills += 1
         func areEqual() -> Bool {
-            Set(peers.filter { $0.isAlive && !$0.isOld && !$0.isCut && !$0.isApart && $0.machine.held > .zero }.map(\.machine.held)).count
+            Set(
+                peers.filter { $0.isAlive && !$0.isOld && !$0.isCut && !$0.isApart && $0.machine.latestStamp > .zero }.map(
+                    \.machine.latestStamp)
+            ).count
                 < 2
         }
         let deadline = now + 8_000 * Self.millisecond
@@ -253,18 +258,18 @@ package struct SimulatedEverywhere {
     private mutating func checkReloads() {
         for reload in reloads {
             let machine = peers[reload.peer].machine, isEverywhere = machine.isEverywhere(reload.number)
-            guard isEverywhere || machine.hasBrought(reload.number) == false else { continue }
+            guard isEverywhere || machine.hasSucceeded(reload.number) == false else { continue }
             peers[reload.peer].machine.endReload()
             reloads.removeAll { $0.peer == reload.peer && $0.number == reload.number && $0.version == reload.version }
             guard isEverywhere else { continue }
             // Repeat a superseded reload as the library does, but without a limit.
-            if machine.isOvertaken {
+            if machine.isSuperseded {
                 reloads.append(Reload(peer: reload.peer, number: peers[reload.peer].machine.reload(), version: reload.version))
                 continue
             }
             confirmed += 1
             for peer in peers
-            where peer.isAlive && !peer.isOld && !peer.isApart && !peers[reload.peer].isApart && peer.machine.shown > .zero {
+            where peer.isAlive && !peer.isOld && !peer.isApart && !peers[reload.peer].isApart && peer.machine.visibleStamp > .zero {
                 if peer.version < reload.version { fail("\(peer.version) is read after a reload of \(reload.version)") }
             }
         }
@@ -284,7 +289,7 @@ package struct SimulatedEverywhere {
         for effect in peers[index].machine.step(now: instant(index)) {
             switch effect {
             case .compare(let other): self.index(of: other).map { call(index, $0) }
-            case .giveUp: fail("a load was abandoned although it would have finished")
+            case .timeOut: fail("a load was abandoned although it would have finished")
             case .load(let number):
                 loads += 1
                 let stamp = Stamp(clock: peers[index].clock.tick(wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
@@ -298,7 +303,8 @@ package struct SimulatedEverywhere {
 
     private mutating func call(_ from: Int, _ to: Int, answers: UInt64? = nil) {
         lastCall += 1
-        calls[lastCall] = Call(from: from, to: to, stamp: peers[from].machine.held, digest: peers[from].machine.digest, answers: answers)
+        calls[lastCall] = Call(
+            from: from, to: to, stamp: peers[from].machine.latestStamp, digest: peers[from].machine.digest, answers: answers)
         send(.request(lastCall), from, to)
         queue.push(.timeout(lastCall), at: now + 2_000 * Self.millisecond)
     }
@@ -311,44 +317,44 @@ package struct SimulatedEverywhere {
         queue.push(event, at: now + delay)
     }
 
-    private mutating func judge(_ id: UInt64) {
+    private mutating func handleRequest(_ id: UInt64) {
         guard let call = calls[id], peers[call.to].isAlive else { return }
         guard !peers[call.to].isOld else { return send(.reply(id, .unaware), call.to, call.from) }
         follow(call.to)
-        let held = peers[call.to].machine.held, value = Reply.value(held, peers[call.to].held)
-        switch peers[call.to].machine.asked(by: peers[call.from].id, call.stamp, digest: call.digest) {
+        let held = peers[call.to].machine.latestStamp, value = Reply.value(held, peers[call.to].held)
+        switch peers[call.to].machine.handleComparison(by: peers[call.from].id, call.stamp, digest: call.digest) {
         case .newer: send(.reply(id, value), call.to, call.from)
         case .behind where call.isSecond: send(.reply(id, .none), call.to, call.from)
         case .behind:
             calls[id]?.isSecond = true
             self.call(call.to, call.from, answers: id)
         case .same(let agrees): send(.reply(id, .same(agrees: agrees || mistake == .confirmsToAll)), call.to, call.from)
-        case .stranger: send(.reply(id, mistake == .answersStrangers && held > call.stamp ? value : .stranger), call.to, call.from)
+        case .unknownMember: send(.reply(id, mistake == .answersStrangers && held > call.stamp ? value : .stranger), call.to, call.from)
         }
     }
 
-    private mutating func replied(_ id: UInt64, _ reply: Reply) {
+    private mutating func handleReply(_ id: UInt64, _ reply: Reply) {
         guard let call = calls.removeValue(forKey: id), peers[call.from].isAlive else { return }
-        let answer: EverywhereMachine.Answer
+        let answer: EverywhereMachine.Response
         switch reply {
         case .value(let stamp, let value):
             take(call.from, stamp, value)
-            answer = .heard
+            answer = .noNewerValue
         case .same(let agrees): answer = agrees ? .has(call.stamp) : .disagrees
-        case .stranger: answer = .stranger
-        case .unaware: answer = .unaware
+        case .stranger: answer = .unknownMember
+        case .unaware: answer = .notRegistered
         case .none: answer = .none
         }
-        if let next = call.answers { return judge(next) }
+        if let next = call.answers { return handleRequest(next) }
         peers[call.from].machine.answered(by: peers[call.to].id, answer, now: instant(call.from))
         step(call.from)
     }
 
     private mutating func take(_ index: Int, _ stamp: Stamp, _ value: Value) {
-        let before = peers[index].machine.shown
+        let before = peers[index].machine.visibleStamp
         guard peers[index].machine.take(stamp, isComplete: value.schema == peers[index].schema) else { return }
         peers[index].held = value
-        guard peers[index].machine.shown == stamp else { return }
+        guard peers[index].machine.visibleStamp == stamp else { return }
         if value.schema != peers[index].schema { fail("readers see a value with a different schema") }
         show(index, stamp, value.version, after: before)
     }
@@ -368,19 +374,19 @@ package struct SimulatedEverywhere {
             if peers[index].isAlive { queue.push(.step(index), at: now + 100 * Self.millisecond) }
         case .gossip(let index): if peers[index].isAlive { gossip(index) }
         case .table(let to, let table): if table != peers[to].table { merge(table, to) }
-        case .request(let id): judge(id)
-        case .reply(let id, let reply): replied(id, reply)
-        case .timeout(let id): replied(id, .none)
+        case .request(let id): handleRequest(id)
+        case .reply(let id, let reply): handleReply(id, reply)
+        case .timeout(let id): handleReply(id, .none)
         case .loaded(let index, let number, let stamp, let version):
             guard peers[index].isAlive else { return }
-            let before = peers[index].machine.shown
+            let before = peers[index].machine.visibleStamp
             switch (peers[index].machine.loaded(number, under: version == nil ? nil : stamp, now: instant(index)), version) {
             case (.obsolete, _): return
             case (.shared, let version?): take(index, stamp, Value(version: version, schema: peers[index].schema))
             case (.local, let version?): show(index, stamp, version, after: before)
             default:
                 guard peers[index].machine.fallBackToIncomplete() else { break }
-                show(index, peers[index].machine.held, peers[index].held.version, after: before)
+                show(index, peers[index].machine.latestStamp, peers[index].held.version, after: before)
             }
             lastLoad = (index, number)
             step(index)

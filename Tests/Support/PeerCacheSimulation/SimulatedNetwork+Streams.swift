@@ -7,7 +7,7 @@ extension SimulatedNetwork {
     func dial(_ stream: SimulatedStream, target host: Int) {
         stream.ends[1].host = host
         transmit(.syn, stream, to: 1)
-        push(.synAgain(stream, wait: 1_000_000_000), at: time + 1_000_000_000)
+        push(.retransmitSyn(stream, wait: 1_000_000_000), at: time + 1_000_000_000)
     }
 
     /// Writes a payload to the socket at `end`.
@@ -16,7 +16,7 @@ extension SimulatedNetwork {
         if stream.ends[end].sender.isIdle, quality.isLossless, !isCut(from: here, to: there), !isCut(from: there, to: here) {
             let count = Int64(max(1, (bytes + StreamSender.segmentBytes - 1) / StreamSender.segmentBytes))
             wireBytes += Int64(bytes + Self.recordBytes) + count * Int64(Self.headerBytes)
-            settleOwed(stream, end, isSending: true)
+            accountForDelayedAck(stream, end, isSending: true)
             countPacket()
             return push(.direct(payload, stream, to: 1 - end), at: arrival(stream, 1 - end))
         }
@@ -64,17 +64,21 @@ extension SimulatedNetwork {
     }
 
     /// Accounts for pure acknowledgements on lossless links. One is counted only if no data is sent back within 40 ms.
-    private func settleOwed(_ stream: SimulatedStream, _ end: Int, isSending: Bool) {
-        if let owed = stream.ends[end].owedAt, time - owed > Self.acknowledgeDelay {
+    private func accountForDelayedAck(_ stream: SimulatedStream, _ end: Int, isSending: Bool) {
+        if let owed = stream.ends[end].unacknowledgedSince, time - owed > Self.acknowledgeDelay {
             wireBytes += Int64(Self.headerBytes)
-            stream.ends[end].owedAt = nil
+            stream.ends[end].unacknowledgedSince = nil
         }
-        if isSending { stream.ends[end].owedAt = nil } else if stream.ends[end].owedAt == nil { stream.ends[end].owedAt = time }
+        if isSending {
+            stream.ends[end].unacknowledgedSince = nil
+        } else if stream.ends[end].unacknowledgedSince == nil {
+            stream.ends[end].unacknowledgedSince = time
+        }
     }
 
     // MARK: Receiving
 
-    func happen(_ occurrence: Occurrence) {
+    func handle(_ occurrence: QueuedEvent) {
         switch occurrence {
         case .timer(let timer): report(.timer(timer))
         case .message(let frame, let stream, let end):
@@ -82,7 +86,7 @@ extension SimulatedNetwork {
         case .direct(let payload, let stream, let end):
             guard !hosts[stream.ends[end].host].isLost else { return }
             guard isOpen(stream, end) else { return refuseData(stream, end) }
-            settleOwed(stream, end, isSending: false)
+            accountForDelayedAck(stream, end, isSending: false)
             report(.delivered(payload, stream, end: end))
         case .packet(let packet, let stream, let end, let below, let held):
             guard !hosts[stream.ends[end].host].isLost else { return }
@@ -92,11 +96,11 @@ extension SimulatedNetwork {
             stream.ends[end].timerSetFor = nil
             senderTimedOut(stream, end)
         case .acknowledge(let stream, let end, let at):
-            if stream.ends[end].receiver.acknowledgeAt == at { transmit(.pure, stream, to: 1 - end) }
-        case .synAgain(let stream, let wait):
+            if stream.ends[end].receiver.acknowledgeAt == at { transmit(.ack, stream, to: 1 - end) }
+        case .retransmitSyn(let stream, let wait):
             guard stream.ends[0].stage == .dialling else { return }
             transmit(.syn, stream, to: 1)
-            push(.synAgain(stream, wait: 2 * wait), at: time + 2 * wait)
+            push(.retransmitSyn(stream, wait: 2 * wait), at: time + 2 * wait)
         }
     }
 
@@ -127,7 +131,7 @@ extension SimulatedNetwork {
 
     private func arrived(_ packet: Packet, _ stream: SimulatedStream, _ end: Int, below: Int, held: [Int]) {
         switch packet {
-        case .syn: return knocked(stream)
+        case .syn: return handleSyn(stream)
         case .synAck:
             switch stream.ends[0].stage {
             case .dialling:
@@ -144,7 +148,7 @@ extension SimulatedNetwork {
             guard isOpen(stream, end) else { return }
             stream.ends[end].stage = .closed
             return report(end == 0 && stage != .established ? .refused(stream) : .reset(stream, end: end))
-        case .data, .pure: break
+        case .data, .ack: break
         }
         stream.ends[end].sender.acknowledged(below: below, held: held, time)
         if case .data(let number, let payload, _) = packet {
@@ -152,7 +156,7 @@ extension SimulatedNetwork {
             let (ready, isUrgent) = stream.ends[end].receiver.receive(number, payload)
             for payload in ready { report(.delivered(payload, stream, end: end)) }
             if isUrgent {
-                transmit(.pure, stream, to: 1 - end)
+                transmit(.ack, stream, to: 1 - end)
             } else if stream.ends[end].receiver.acknowledgeAt == nil {
                 let at = time + Self.acknowledgeDelay
                 stream.ends[end].receiver.acknowledgeAt = at
@@ -163,7 +167,7 @@ extension SimulatedNetwork {
     }
 
     /// Handles a SYN at the listening host.
-    private func knocked(_ stream: SimulatedStream) {
+    private func handleSyn(_ stream: SimulatedStream) {
         let here = stream.ends[1].host, from = stream.ends[0].host
         switch stream.ends[1].stage {
         case .none:

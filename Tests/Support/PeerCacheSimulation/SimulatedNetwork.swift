@@ -7,7 +7,7 @@ internal import PeerCacheTestTools
 /// methods.
 final class SimulatedNetwork {
     /// An event that is visible to a process.
-    enum Happening {
+    enum ProcessEvent {
         /// The TCP connection is established, so the dialer can send its hello.
         case connected(SimulatedStream)
         /// The dial or the handshake was reset.
@@ -50,17 +50,17 @@ final class SimulatedNetwork {
         case syn
         case synAck
         case data(number: Int, StreamPayload?, bytes: Int)
-        case pure
+        case ack
         case reset
     }
-    enum Occurrence {
+    enum QueuedEvent {
         case packet(Packet, SimulatedStream, to: Int, below: Int, held: [Int])
         /// A shortcut for an idle stream on a lossless link, which needs no sequence numbers or acknowledgement.
         case direct(StreamPayload, SimulatedStream, to: Int)
         case message([UInt8], SimulatedStream, to: Int)
         case senderTimer(SimulatedStream, end: Int, at: Int64)
         case acknowledge(SimulatedStream, end: Int, at: Int64)
-        case synAgain(SimulatedStream, wait: Int64)
+        case retransmitSyn(SimulatedStream, wait: Int64)
         case timer(Timer)
     }
 
@@ -83,17 +83,17 @@ final class SimulatedNetwork {
     private(set) var packets = 0
     private(set) var events = 0
     private var burstEnds: [UInt64: Int64] = [:]
-    private var queue = EventQueue<Occurrence>()
+    private var queue = EventQueue<QueuedEvent>()
     private var streamCount = 0
     /// The events from the current queue entry that the caller has not consumed yet, in reverse order.
-    private var pending: [Happening] = []
+    private var pending: [ProcessEvent] = []
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
     // MARK: Time
 
     /// Returns the next event up to the time `end`. If there is none, it advances the clock to `end` and returns nil.
-    func next(until end: Int64) -> Happening? {
+    func next(until end: Int64) -> ProcessEvent? {
         while true {
             if let happening = pending.popLast() { return happening }
             guard let due = queue.nextTime, due <= end, let entry = queue.pop() else {
@@ -102,16 +102,16 @@ final class SimulatedNetwork {
             }
             time = max(time, entry.time)
             events += 1
-            happen(entry.payload)
+            handle(entry.payload)
             if pending.count > 1 { pending.reverse() }
         }
     }
 
     func schedule(_ timer: Timer, at time: Int64) { queue.push(.timer(timer), at: max(time, self.time)) }
 
-    func push(_ occurrence: Occurrence, at time: Int64) { queue.push(occurrence, at: time) }
+    func push(_ occurrence: QueuedEvent, at time: Int64) { queue.push(occurrence, at: time) }
 
-    func report(_ happening: Happening) { pending.append(happening) }
+    func report(_ happening: ProcessEvent) { pending.append(happening) }
 
     // MARK: Links
 

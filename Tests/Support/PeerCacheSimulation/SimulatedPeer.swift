@@ -4,11 +4,11 @@ internal import PeerCacheMembership
 /// One process of a ``SimulatedCluster``: a `GossipMachine` and the state that its I/O layer would keep.
 final class SimulatedPeer {
     /// An input that is queued while the process is paused or slow.
-    enum Held {
+    enum PendingInput {
         case connected(SimulatedStream)
         case delivered(StreamPayload, SimulatedStream, end: Int)
         case message([UInt8], SimulatedStream, end: Int)
-        case evidence(ConnectionID, GossipMachine.Evidence)
+        case evidence(ConnectionID, GossipMachine.ConnectionOutcome)
         case discovered
         case command(GossipMachine.Command)
     }
@@ -22,9 +22,9 @@ final class SimulatedPeer {
     var isPaused = false
     var pauseGeneration = 0
     /// The maximum time that a slow process takes per input. `busyUntil` is when it finishes the last queued input.
-    var slowness: Int64 = 0
+    var maxInputDelay: Int64 = 0
     var busyUntil: Int64 = 0
-    var held: [Held] = []
+    var pendingInputs: [PendingInput] = []
     var clock = HybridLogicalClock()
     var accepted: UInt64 = 0
     /// The time of the machine's next requested tick. `wakesAt` is the earliest wake-up already in the event queue.

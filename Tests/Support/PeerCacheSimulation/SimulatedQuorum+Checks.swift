@@ -4,9 +4,9 @@ internal import PeerCacheProtocol
 extension SimulatedQuorum {
     mutating func checkEnd() {
         checkHistories()
-        let nonVoting = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.silentCount }
+        let nonVoting = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.nonVotingCount }
         if nonVoting == 0 || problem != nil { return }
-        figures.silent += 1
+        statistics.silent += 1
         // Smaller voter lists tolerate fewer crashes.
         let toleratedCrashes = tables.map { table in
             let n = min(scenario.scheme.copies, table.members.count)

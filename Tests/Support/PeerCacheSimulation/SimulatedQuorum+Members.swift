@@ -29,7 +29,7 @@ extension SimulatedQuorum {
         let placement = placements.placement(of: table.members, digest: digest)
         let present = table.members.filter { $0 != index }.map { peers[$0].id }.sorted()
         trace?("\(now / 1_000) peer \(index) learns table \(version)")
-        claimVote(index)
+        recordFalseVote(index)
         step(index, .placement(placement, present: present))
     }
 
@@ -49,7 +49,7 @@ extension SimulatedQuorum {
             publish(table.members.filter { peers[$0].isAlive } + [next], spread: 20)
         } else if scenario.splits, choice < 3, alive.count > 2 {
             // Partition the network. Each side soon gets its own member table.
-            figures.splits += 1
+            statistics.splits += 1
             for index in alive { side[index] = Int.random(in: 0..<2, using: &random) }
             for part in 0..<2 {
                 let members = alive.filter { side[$0] == part }
@@ -74,7 +74,7 @@ extension SimulatedQuorum {
         trace?("\(now / 1_000) peer \(index) dies")
         peers[index].isAlive = false
         crashed += 1
-        figures.crashes += 1
+        statistics.crashes += 1
     }
 
     mutating func heal() {
@@ -86,7 +86,7 @@ extension SimulatedQuorum {
 
     /// Whether all operations have ended and every live peer votes on all of its slots.
     var isQuiet: Bool {
-        operations.allSatisfy { $0.ended != nil || $0.isVoid || $0.caller < 0 || !peers[$0.caller].isAlive }
-            && peers.allSatisfy { !$0.isAlive || $0.machine.silentCount == 0 }
+        operations.allSatisfy { $0.ended != nil || $0.isDiscarded || $0.caller < 0 || !peers[$0.caller].isAlive }
+            && peers.allSatisfy { !$0.isAlive || $0.machine.nonVotingCount == 0 }
     }
 }

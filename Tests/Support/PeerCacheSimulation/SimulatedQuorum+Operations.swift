@@ -36,9 +36,9 @@ extension SimulatedQuorum {
         /// The completion time. It is nil if the operation has not completed, and `.max` if the outcome of a write is unknown.
         var ended: Int64?
         var hit: Int?
-        var isVoid = false
+        var isDiscarded = false
         /// For a read, the latest version that was acknowledged when it started. For a write, the version that it writes.
-        var floor = 0
+        var minimumVersion = 0
     }
 
     static let deadline: Int64 = 150_000_000
@@ -61,7 +61,7 @@ extension SimulatedQuorum {
         let key = operations[id].key
         if case .write(let value) = operations[id].work {
             // Allow only one writer per key at a time, so that the row versions are ordered.
-            if scenario.loads, isBeingWritten[key] { return operations[id].isVoid = true }
+            if scenario.loads, isBeingWritten[key] { return operations[id].isDiscarded = true }
             operations[id].work = .write(value == nil ? nil : (rows[key] + 1) * 64)
         }
         if Int.random(in: 0..<1_000, using: &random) < scenario.evictions { evict() }
@@ -74,20 +74,20 @@ extension SimulatedQuorum {
         if case .write(let value) = operations[id].work {
             isBeingWritten[key] = true
             rows[key] += 1
-            operations[id].floor = rows[key]
+            operations[id].minimumVersion = rows[key]
             operations[id].content.value = value
         } else {
-            operations[id].floor = confirmed[key]
+            operations[id].minimumVersion = confirmed[key]
         }
         operations[id].caller = caller
         operations[id].started = now
         trace?("\(now / 1_000) operation \(id) \(operations[id].work) key \(key) at peer \(caller)")
         schedule(.timeOut(id, attempt: 0, isLast: true), at: now + Self.deadline)
-        tryAgain(id)
+        startAttempt(id)
     }
 
-    mutating func tryAgain(_ id: OperationID) {
-        guard operations[id].ended == nil, !operations[id].isVoid, peers[operations[id].caller].isAlive else { return }
+    mutating func startAttempt(_ id: OperationID) {
+        guard operations[id].ended == nil, !operations[id].isDiscarded, peers[operations[id].caller].isAlive else { return }
         let (caller, key) = (operations[id].caller, operations[id].key)
         let placement = peers[caller].machine.placement
         let list = placement.peers(of: keys[key].id.slot, copies: scenario.scheme.copies)
@@ -100,7 +100,9 @@ extension SimulatedQuorum {
         switch operations[id].work {
         case .read, .load: operations[id].progress = .reading(QuorumRead(scenario.scheme, voters: list.count))
         case .write:
-            if scenario.mutant == .onePhaseStamp, existingStamp == nil { existingStamp = mint(caller, above: guardStamp(caller, key)) }
+            if scenario.mutant == .onePhaseStamp, existingStamp == nil {
+                existingStamp = mint(caller, above: latestKnownStamp(caller, key))
+            }
             operations[id].stamp = existingStamp
             operations[id].progress = .writing(QuorumWrite(scenario.scheme, voters: list.count, stamp: existingStamp))
         }
@@ -109,26 +111,26 @@ extension SimulatedQuorum {
     }
 
     mutating func timedOut(_ id: OperationID, _ attempt: Int, isLast: Bool) {
-        guard operations[id].ended == nil, !operations[id].isVoid else { return }
+        guard operations[id].ended == nil, !operations[id].isDiscarded else { return }
         if isLast { return giveUp(id) }
         guard operations[id].attempt == attempt, peers[operations[id].caller].isAlive else { return }
         // A voter is slow, so query all of them. If that does not help either, restart the operation.
-        hurry(id)
-        schedule(.again(id, attempt: attempt), at: now + 15_000_000)
+        queryRemainingVoters(id)
+        schedule(.retry(id, attempt: attempt), at: now + 15_000_000)
     }
 
-    mutating func hurry(_ id: OperationID) {
+    mutating func queryRemainingVoters(_ id: OperationID) {
         switch operations[id].progress {
         case .reading(var read):
-            let more = read.hurry()
+            let more = read.queryRemainingVoters()
             operations[id].progress = .reading(read)
             ask(id, more)
         case .writing(var write):
-            let more = write.hurry()
+            let more = write.queryRemainingVoters()
             operations[id].progress = .writing(write)
             ask(id, more)
         case .leasing(var write, let lease):
-            let more = write.hurry()
+            let more = write.queryRemainingVoters()
             operations[id].progress = .leasing(write, lease: lease)
             ask(id, more)
         case .idle, .loading: break
@@ -137,10 +139,10 @@ extension SimulatedQuorum {
 
     mutating func giveUp(_ id: OperationID) {
         switch operations[id].work {
-        case .read, .load: operations[id].isVoid = true
+        case .read, .load: operations[id].isDiscarded = true
         case .write:
-            if operations[id].stamp == nil { operations[id].isVoid = true } else { figures.indeterminate += 1 }
-            figures.noQuorum += operations[id].stamp == nil ? 1 : 0
+            if operations[id].stamp == nil { operations[id].isDiscarded = true } else { statistics.indeterminate += 1 }
+            statistics.noQuorum += operations[id].stamp == nil ? 1 : 0
             if operations[id].stamp == nil { isBeingWritten[operations[id].key] = false }
         }
         operations[id].attempt += 1_000
@@ -160,7 +162,7 @@ extension SimulatedQuorum {
         let isRead = if case .reading = operations[id].progress { true } else { false }
         for voter in positions {
             let wantsValue = isRead && (value || voter == 0)
-            send(operations[id].caller, operations[id].voters[voter], .ask(attempt(id, voter), wantsValue: wantsValue))
+            send(operations[id].caller, operations[id].voters[voter], .query(attempt(id, voter), wantsValue: wantsValue))
         }
     }
 
@@ -172,32 +174,32 @@ extension SimulatedQuorum {
 
     mutating func advance(_ id: OperationID) {
         for _ in 0..<32 {
-            guard operations[id].ended == nil, !operations[id].isVoid else { return }
+            guard operations[id].ended == nil, !operations[id].isDiscarded else { return }
             switch operations[id].progress {
             case .idle, .loading: return
             case .reading(var read):
                 let step = read.next()
                 operations[id].progress = .reading(read)
-                if !reads(id, step) { return }
+                if !performReadStep(id, step) { return }
             case .writing(var write):
                 let step = write.next()
                 operations[id].progress = .writing(write)
-                if !writes(id, step) { return }
+                if !performWriteStep(id, step) { return }
             case .leasing(var write, let lease):
                 let step = write.next()
                 operations[id].progress = .leasing(write, lease: lease)
-                if !leases(id, step, lease) { return }
+                if !performLeaseStep(id, step, lease) { return }
             }
         }
     }
 
     /// Performs one step of a read. Returns false if the read has ended or must wait for responses.
-    private mutating func reads(_ id: OperationID, _ step: QuorumRead.Step) -> Bool {
+    private mutating func performReadStep(_ id: OperationID, _ step: QuorumRead.Step) -> Bool {
         switch step {
         case .ask(let voters): ask(id, voters)
         case .askForValue(let voter): ask(id, [voter], value: true)
         case .write(let stamp, let voters):
-            figures.writeBacks += 1
+            statistics.writeBacks += 1
             guard let content = contents[stamp] else {
                 problem = "operation \(id): \(stamp) is stored but was never written"
                 return false
@@ -218,14 +220,14 @@ extension SimulatedQuorum {
             return false
         case .miss(let highest):
             guard case .load = operations[id].work else {
-                figures.misses += 1
-                operations[id].isVoid = true
+                statistics.misses += 1
+                operations[id].isDiscarded = true
                 return false
             }
             let lease = mint(operations[id].caller, above: highest)
             begin(lease: lease, id)
         case .noQuorum:
-            schedule(.again(id, attempt: operations[id].attempt), at: now + 8_000_000)
+            schedule(.retry(id, attempt: operations[id].attempt), at: now + 8_000_000)
             return false
         }
         return true
@@ -241,7 +243,7 @@ extension SimulatedQuorum {
 
     /// Performs one step of taking a lease. Every request carries the caller's clock, so a voter that has responded only generates stamps
     /// above the lease.
-    private mutating func leases(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
+    private mutating func performLeaseStep(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
         case .ask(let voters): ask(id, voters)
         case .mint(let highest):
@@ -256,7 +258,7 @@ extension SimulatedQuorum {
             schedule(.loaded(id, value: row * 64 + 1 + id), at: now + Int64.random(in: 1_000_000..<60_000_000, using: &random))
             return false
         case .noQuorum:
-            operations[id].isVoid = true
+            operations[id].isDiscarded = true
             return false
         case .write, .done, .forgotten, .wait: return false
         }
@@ -264,27 +266,28 @@ extension SimulatedQuorum {
     }
 
     mutating func loaded(_ id: OperationID, _ value: Int) {
-        guard case .loading(var lease, let placement) = operations[id].progress, operations[id].ended == nil, !operations[id].isVoid else {
+        guard case .loading(var lease, let placement) = operations[id].progress, operations[id].ended == nil, !operations[id].isDiscarded
+        else {
             return
         }
         let caller = operations[id].caller
         guard peers[caller].isAlive else { return }
-        if scenario.loads, value >> 6 < operations[id].floor { problem = "operation \(id) loaded an old row" }
+        if scenario.loads, value >> 6 < operations[id].minimumVersion { problem = "operation \(id) loaded an old row" }
         operations[id].hit = nil
         guard peers[caller].machine.placement.digest == placement else {
-            figures.voidLeases += 1
-            return operations[id].isVoid = true
+            statistics.voidLeases += 1
+            return operations[id].isDiscarded = true
         }
-        if scenario.mutant == .leaseAtEnd { lease = mint(caller, above: guardStamp(caller, operations[id].key)) }
+        if scenario.mutant == .leaseAtEnd { lease = mint(caller, above: latestKnownStamp(caller, operations[id].key)) }
         operations[id].attempt += 1
         operations[id].content.value = value
         operations[id].stamp = lease
         operations[id].progress = .writing(QuorumWrite(scenario.scheme, voters: operations[id].voters.count, stamp: lease))
-        figures.fills += 1
+        statistics.fills += 1
         advance(id)
     }
 
-    private mutating func writes(_ id: OperationID, _ step: QuorumWrite.Step) -> Bool {
+    private mutating func performWriteStep(_ id: OperationID, _ step: QuorumWrite.Step) -> Bool {
         switch step {
         case .ask(let voters): ask(id, voters)
         case .mint(let highest):
@@ -299,17 +302,17 @@ extension SimulatedQuorum {
             if case .load = operations[id].work {
                 operations[id].ended = now
             } else {
-                figures.writes += 1
+                statistics.writes += 1
                 operations[id].ended = now
                 isBeingWritten[operations[id].key] = false
-                confirmed[operations[id].key] = max(confirmed[operations[id].key], operations[id].floor)
+                confirmed[operations[id].key] = max(confirmed[operations[id].key], operations[id].minimumVersion)
                 trace?("\(now / 1_000) operation \(id) done with \(String(describing: operations[id].stamp))")
             }
             return false
         case .noQuorum:
             // A loaded value may only be stored under the placement of its lease, so do not retry.
             if case .load = operations[id].work { return false }
-            schedule(.again(id, attempt: operations[id].attempt), at: now + 8_000_000)
+            schedule(.retry(id, attempt: operations[id].attempt), at: now + 8_000_000)
             return false
         case .forgotten:
             if case .write = operations[id].work { giveUp(id) }
@@ -321,12 +324,12 @@ extension SimulatedQuorum {
     private mutating func end(_ id: OperationID, hit value: Int?) {
         trace?("\(now / 1_000) operation \(id) returns \(String(describing: value))")
         mix(UInt64(id << 32 | (value ?? 0xFFFF)))
-        guard let value else { return operations[id].isVoid = true }
-        figures.hits += 1
+        guard let value else { return operations[id].isDiscarded = true }
+        statistics.hits += 1
         operations[id].ended = now
         operations[id].hit = value
-        if scenario.loads, value >> 6 < operations[id].floor {
-            problem = "operation \(id) began after version \(operations[id].floor) was written, and returned \(value >> 6)"
+        if scenario.loads, value >> 6 < operations[id].minimumVersion {
+            problem = "operation \(id) began after version \(operations[id].minimumVersion) was written, and returned \(value >> 6)"
         }
     }
 
@@ -335,12 +338,12 @@ extension SimulatedQuorum {
     /// Whether a response belongs to the operation's current attempt and the caller's placement has not changed since.
     private func isCurrent(_ attempt: Attempt) -> Bool {
         let operation = operations[attempt.operation]
-        guard operation.ended == nil, !operation.isVoid, peers[operation.caller].isAlive else { return false }
+        guard operation.ended == nil, !operation.isDiscarded, peers[operation.caller].isAlive else { return false }
         if scenario.mutant == .acksSurviveRestart { return operation.attempt >= attempt.number }
         return operation.attempt == attempt.number && peers[operation.caller].machine.placement.digest == attempt.placement
     }
 
-    mutating func told(_ attempt: Attempt, _ answer: QuorumRead.Answer?, value: Int?) {
+    mutating func handleQueryResponse(_ attempt: Attempt, _ answer: QuorumRead.Response?, value: Int?) {
         let id = attempt.operation
         guard isCurrent(attempt) else { return }
         switch operations[id].progress {
@@ -350,10 +353,10 @@ extension SimulatedQuorum {
             if let value { operations[id].values[attempt.voter] = value }
             operations[id].progress = .reading(read)
         case .writing(var write):
-            if let answer { write.answered(attempt.voter, guard: answer.guardStamp) } else { write.failed(attempt.voter) }
+            if let answer { write.answered(attempt.voter, latestKnownStamp: answer.latestKnownStamp) } else { write.failed(attempt.voter) }
             operations[id].progress = .writing(write)
         case .leasing(var write, let lease):
-            if let answer { write.answered(attempt.voter, guard: answer.guardStamp) } else { write.failed(attempt.voter) }
+            if let answer { write.answered(attempt.voter, latestKnownStamp: answer.latestKnownStamp) } else { write.failed(attempt.voter) }
             operations[id].progress = .leasing(write, lease: lease)
         }
         advance(id)
@@ -364,15 +367,15 @@ extension SimulatedQuorum {
         guard isCurrent(attempt) else { return }
         switch operations[id].progress {
         case .reading(var read):
-            if let result, result != .notHolder { read.acked(attempt.voter, stamp) } else { read.failed(attempt.voter) }
+            if let result, result != .notReplica { read.acked(attempt.voter, stamp) } else { read.failed(attempt.voter) }
             operations[id].progress = .reading(read)
         case .writing(var write):
             guard write.stamp == stamp || scenario.mutant == .acksSurviveRestart else { return }
             switch result {
             case .stored, .superseded: write.acked(attempt.voter)
-            case .forgotten where operations[id].content.value == nil || scenario.mutant == .countsForgottenAcks: write.acked(attempt.voter)
-            case .forgotten: write.forgot(attempt.voter)
-            case .notHolder, .refused, nil: write.refused(attempt.voter)
+            case .discarded where operations[id].content.value == nil || scenario.mutant == .countsForgottenAcks: write.acked(attempt.voter)
+            case .discarded: write.recordUnstorable(attempt.voter)
+            case .notReplica, .aborted, nil: write.refused(attempt.voter)
             }
             operations[id].progress = .writing(write)
         case .idle, .loading, .leasing: return

@@ -31,13 +31,13 @@ extension SimulatedQuorum {
             }
         }
         guard result != nil else { return problem = "a transfer batch could not be decoded" }
-        figures.repairs += 1
+        statistics.repairs += 1
         for key in keys.indices { check(index, key) }
         for (key, stamp) in shipped { if let content = contents[stamp] { send(index, other, .ship(key: key, stamp, content)) } }
     }
 
     mutating func shipped(_ index: Int, key: Int, _ stamp: Stamp, _ content: Content) {
-        figures.shipped += 1
+        statistics.shipped += 1
         _ = store(index, key: key, stamp, content, isRefused: false)
         check(index, key)
     }

@@ -11,24 +11,24 @@ extension SimulatedQuorum {
         forgetSuccessors(index)
         for effect in effects {
             switch effect {
-            case .adopt(let slot): peers[index].store.enter(slot, [CacheIndex(0)])
-            case .forget(let slot):
-                peers[index].store.forget(slot)
-                for key in keys.indices where keys[key].id.slot == slot { peers[index].guards[key] = nil }
+            case .adopt(let slot): peers[index].store.beginTransfer(slot, [CacheIndex(0)])
+            case .discard(let slot):
+                peers[index].store.release(slot)
+                for key in keys.indices where keys[key].id.slot == slot { peers[index].latestKnownStamps[key] = nil }
             case .reset(let slot):
-                peers[index].store.forget(slot)
+                peers[index].store.release(slot)
                 peers[index].store.adopt(slot)
                 let stamp = mint(index, above: .zero)
-                for bucket in BucketIndex.all(of: slot) { peers[index].store.raiseFloor(of: bucket, to: stamp) }
+                for bucket in BucketIndex.all(of: slot) { peers[index].store.raiseWatermark(of: bucket, to: stamp) }
             case .votes(let slots):
-                figures.votes += slots.count
-                for slot in slots.slots { peers[index].store.settle(slot) { _ in true } }
+                statistics.votes += slots.count
+                for slot in slots.slots { peers[index].store.endTransfer(slot) { _ in true } }
                 if !slots.isEmpty { peers[index].hasVoted = true }
                 trace?("\(now / 1_000) peer \(index) votes on \(slots.slots.map(\.index)) under table \(peers[index].version)")
             case .call(let id, let question, let other):
                 guard let to = peers.firstIndex(where: { $0.id == other }) else { continue }
                 switch question {
-                case .seal(let seal): send(index, to, .seal(id, PageWriter.seal(seal, scenario.scheme) + number(seal.placement)))
+                case .seal(let seal): send(index, to, .seal(id, PayloadEncoder.seal(seal, scenario.scheme) + number(seal.placement)))
                 case .pull(let pull): send(index, to, .pull(id, pull))
                 }
             case .synchronize(let other): if let to = peers.firstIndex(where: { $0.id == other }) { synchronize(index, to) }
@@ -41,7 +41,7 @@ extension SimulatedQuorum {
 
     mutating func answer(_ index: Int, _ bytes: [UInt8], from: Int) -> [UInt8]? {
         let placement = bytes.suffix(8).enumerated().reduce(UInt64(0)) { $0 | UInt64($1.element) << UInt64(8 * $1.offset) }
-        let seal = Array(bytes.dropLast(8)).withUnsafeBytes { try? PageReader.seal($0, placement: placement).0 }
+        let seal = Array(bytes.dropLast(8)).withUnsafeBytes { try? PayloadDecoder.seal($0, placement: placement).0 }
         guard let seal else {
             problem = "a seal could not be decoded"
             return nil
@@ -50,92 +50,92 @@ extension SimulatedQuorum {
             synchronize(index, from)
             return nil
         }
-        return PageWriter.sealAnswer(answer, floors: [])
+        return PayloadEncoder.sealAnswer(answer, clearWatermarks: [])
     }
 
     mutating func sealed(_ index: Int, _ id: VoterMachine.CallID, _ bytes: [UInt8]?) {
-        guard let bytes else { return step(index, .answered(id, .disagrees)) }
-        guard let answer = bytes.withUnsafeBytes({ try? PageReader.sealAnswer($0) { _, _ in } }) else {
+        guard let bytes else { return step(index, .answered(id, .placementMismatch)) }
+        guard let answer = bytes.withUnsafeBytes({ try? PayloadDecoder.sealAnswer($0) { _, _ in } }) else {
             problem = "a seal response could not be decoded"
             return
         }
         step(index, .answered(id, .sealed(answer)))
     }
 
-    func page(_ index: Int, _ pull: PullRequest) -> [UInt8]? { peers[index].store.page(pull, now: tick(index)) { _ in [99] } }
+    func page(_ index: Int, _ pull: PullRequest) -> [UInt8]? { peers[index].store.transferBatch(pull, now: tick(index)) { _ in [99] } }
 
-    func context(_ index: Int) -> PageContext {
-        PageContext(
+    func context(_ index: Int) -> BatchContext {
+        BatchContext(
             cache: { _ in CacheIndex(0) }, holds: { _, _ in true }, hash: { [secret] in Self.hash($1, secret: secret) },
             accepts: { _ in true }, now: tick(index))
     }
 
-    mutating func took(_ index: Int, from other: Int, _ id: VoterMachine.CallID, _ pull: PullRequest, _ bytes: [UInt8]?) {
+    mutating func handleTransferBatch(_ index: Int, from other: Int, _ id: VoterMachine.CallID, _ pull: PullRequest, _ bytes: [UInt8]?) {
         guard let bytes else { return step(index, .answered(id, .none)) }
-        guard takesIn(index, from: other) else {
+        guard mergesBatch(index, from: other) else {
             return step(index, .answered(id, .pulled(slots: pull.slots.count, next: 0, bytes: bytes.count)))
         }
         let context = context(index)
         let isDoubtful = scenario.mutant != .blindFloorMerge
-        let page = bytes.withUnsafeBytes { try? peers[index].store.takeIn($0, asked: pull, isDoubtful: isDoubtful, context) }
+        let page = bytes.withUnsafeBytes { try? peers[index].store.merge($0, request: pull, isPossiblyStale: isDoubtful, context) }
         guard let page else {
             problem = "a transfer batch could not be decoded"
             return
         }
-        figures.merges += 1
+        statistics.merges += 1
         step(index, .answered(id, .pulled(slots: page.slots, next: page.next, bytes: page.bytes)))
     }
 
     // MARK: Reads and writes
 
     /// Whether this peer has the request's placement and votes on the key's slot.
-    private mutating func takesPart(_ index: Int, _ attempt: Attempt) -> Bool {
+    private mutating func participates(_ index: Int, _ attempt: Attempt) -> Bool {
         guard peers[index].machine.placement.digest == attempt.placement else {
-            figures.wrongPlacement += 1
+            statistics.wrongPlacement += 1
             synchronize(index, attempt.caller)
             return false
         }
         guard votes(index, on: keys[attempt.key].id.slot) else {
-            figures.abstained += 1
+            statistics.abstained += 1
             return false
         }
         return true
     }
 
-    func guardStamp(_ index: Int, _ key: Int) -> Stamp {
-        keys[key].bytes.withUnsafeBytes { peers[index].store.guardStamp(keys[key].id, $0.bytes) }
+    func latestKnownStamp(_ index: Int, _ key: Int) -> Stamp {
+        keys[key].bytes.withUnsafeBytes { peers[index].store.latestKnownStamp(keys[key].id, $0.bytes) }
     }
 
     /// Responds with the peer's latest known stamp and optionally the value, or with nil if the peer abstains.
     mutating func ask(_ index: Int, _ attempt: Attempt, wantsValue: Bool) {
-        guard takesPart(index, attempt) else { return send(index, attempt.caller, .told(attempt, nil, value: nil)) }
+        guard participates(index, attempt) else { return send(index, attempt.caller, .queryResponse(attempt, nil, value: nil)) }
         let (answer, value) = known(index, key: attempt.key, wantsValue: wantsValue)
         check(index, attempt.key)
-        send(index, attempt.caller, .told(attempt, answer, value: value))
+        send(index, attempt.caller, .queryResponse(attempt, answer, value: value))
     }
 
-    func known(_ index: Int, key: Int, wantsValue: Bool) -> (QuorumRead.Answer, Int?) {
-        var answer = QuorumRead.Answer(guardStamp: guardStamp(index, key), isHeld: false)
+    func known(_ index: Int, key: Int, wantsValue: Bool) -> (QuorumRead.Response, Int?) {
+        var answer = QuorumRead.Response(latestKnownStamp: latestKnownStamp(index, key), hasEntry: false)
         var found: Int?
         keys[key].bytes.withUnsafeBytes { bytes in
-            guard let info = peers[index].store.held(keys[key].id, bytes.bytes) else { return }
+            guard let info = peers[index].store.entryInfo(keys[key].id, bytes.bytes) else { return }
             _ = peers[index].store.visit(keys[key].id, bytes.bytes, now: tick(index)) { _, value in
                 found = value.withUnsafeBytes { Int($0.loadUnaligned(as: Int64.self)) }
             }
             // An expired entry counts as evicted.
             guard info.isTombstone || found != nil else { return }
-            (answer.isHeld, answer.isTombstone, answer.hasValue) = (true, info.isTombstone, wantsValue && !info.isTombstone)
+            (answer.hasEntry, answer.isTombstone, answer.hasValue) = (true, info.isTombstone, wantsValue && !info.isTombstone)
         }
         return (answer, wantsValue ? found : nil)
     }
 
     mutating func apply(_ index: Int, _ attempt: Attempt, _ stamp: Stamp, _ content: Content) {
         let (from, key) = (attempt.caller, attempt.key)
-        guard peers[index].machine.held.contains(keys[key].id.slot) else { return send(index, from, .applied(attempt, stamp, nil)) }
-        let isRefused = peers[index].refuses || (!isScripted && Int.random(in: 0..<1_000, using: &random) < scenario.refusals)
-        peers[index].refuses = false
+        guard peers[index].machine.storedSlots.contains(keys[key].id.slot) else { return send(index, from, .applied(attempt, stamp, nil)) }
+        let isRefused = peers[index].rejectsNextWrite || (!isScripted && Int.random(in: 0..<1_000, using: &random) < scenario.refusals)
+        peers[index].rejectsNextWrite = false
         let result = store(index, key: key, stamp, content, isRefused: isRefused)
-        guard takesPart(index, attempt) else { return send(index, from, .applied(attempt, stamp, nil)) }
+        guard participates(index, attempt) else { return send(index, from, .applied(attempt, stamp, nil)) }
         check(index, key)
         send(index, from, .applied(attempt, stamp, result))
         if !isScripted, Int.random(in: 0..<4_000, using: &random) < scenario.evictions {
@@ -148,7 +148,7 @@ extension SimulatedQuorum {
         if let known = contents[stamp], known != content { problem = "stamp \(stamp) was used for two different writes" }
         contents[stamp] = content
         mix(stamp.clock)
-        if isRefused, scenario.mutant == .keepOldOnRefusedStore { return .forgotten }
+        if isRefused, scenario.mutant == .keepOldOnRefusedStore { return .discarded }
         let (store, now, id) = (peers[index].store, tick(index), keys[key].id)
         return keys[key].bytes.withUnsafeBytes { bytes in
             guard let value = content.value else {
@@ -164,11 +164,11 @@ extension SimulatedQuorum {
 
     /// Checks that a key's latest known stamp never decreases while the peer holds its slot.
     mutating func check(_ index: Int, _ key: Int) {
-        let stamp = guardStamp(index, key)
-        if let before = peers[index].guards[key], before > stamp {
+        let stamp = latestKnownStamp(index, key)
+        if let before = peers[index].latestKnownStamps[key], before > stamp {
             problem = "the latest known stamp of key \(key) at peer \(index) fell from \(before) to \(stamp)"
         }
-        peers[index].guards[key] = stamp
+        peers[index].latestKnownStamps[key] = stamp
     }
 
     mutating func evict() {
@@ -179,13 +179,13 @@ extension SimulatedQuorum {
     }
 
     mutating func evict(_ index: Int, _ key: Int) {
-        figures.evictions += 1
-        trace?("\(now / 1_000) peer \(index) evicts key \(key) \(guardStamp(index, key))")
+        statistics.evictions += 1
+        trace?("\(now / 1_000) peer \(index) evicts key \(key) \(latestKnownStamp(index, key))")
         let (store, id) = (peers[index].store, keys[key].id)
         if scenario.mutant == .dropWithoutFloor {
-            store.forget(id.slot)
+            store.release(id.slot)
             store.adopt(id.slot)
-            peers[index].guards = Array(repeating: nil, count: keys.count)
+            peers[index].latestKnownStamps = Array(repeating: nil, count: keys.count)
         } else {
             _ = keys[key].bytes.withUnsafeBytes { store.drop(id, $0.bytes) }
         }

@@ -20,13 +20,13 @@ package struct SimulatedQuorum {
         var isAlive = true
         var hasVoted = false
         /// Whether the next write fails for lack of room.
-        var refuses = false
+        var rejectsNextWrite = false
         /// The placement under which a mutant merged the other voters' entries. `source` is the only peer that a mutant accepts transfer
         /// batches from.
         var mergedUnder: UInt64?
         var source: Int?
         /// For each key, the highest latest known stamp that was observed while the peer held the slot.
-        var guards: [Stamp?]
+        var latestKnownStamps: [Stamp?]
     }
 
     /// One version of the member table.
@@ -42,7 +42,7 @@ package struct SimulatedQuorum {
         case noAnswer(Int, VoterMachine.CallID)
         case begin(OperationID)
         case timeOut(OperationID, attempt: Int, isLast: Bool)
-        case again(OperationID, attempt: Int)
+        case retry(OperationID, attempt: Int)
         case loaded(OperationID, value: Int)
         case evict(Int, key: Int)
         case change, heal
@@ -54,8 +54,8 @@ package struct SimulatedQuorum {
         case sealed(VoterMachine.CallID, [UInt8]?)
         case pull(VoterMachine.CallID, PullRequest)
         case page(VoterMachine.CallID, PullRequest, [UInt8]?)
-        case ask(Attempt, wantsValue: Bool)
-        case told(Attempt, QuorumRead.Answer?, value: Int?)
+        case query(Attempt, wantsValue: Bool)
+        case queryResponse(Attempt, QuorumRead.Response?, value: Int?)
         case apply(Attempt, Stamp, Content)
         case applied(Attempt, Stamp, WriteResult?)
         case compare(PullRequest), compared(PullRequest, [UInt8]?)
@@ -83,7 +83,7 @@ package struct SimulatedQuorum {
     }
 
     /// A message that stays in flight until a scripted test delivers or drops it.
-    struct Held {
+    struct InFlightMessage {
         var from: Int
         var to: Int
         var message: Message
@@ -110,8 +110,8 @@ package struct SimulatedQuorum {
     var crashed = 0
     /// Whether a test delivers the messages itself, in which case no timers run.
     let isScripted: Bool
-    var held: [Held] = []
-    package internal(set) var figures = QuorumFigures()
+    var inFlight: [InFlightMessage] = []
+    package internal(set) var statistics = QuorumStatistics()
     /// The first failed check, or nil if there is none.
     package internal(set) var problem: String?
     package var trace: ((String) -> Void)?
@@ -185,7 +185,7 @@ package struct SimulatedQuorum {
         switch event {
         case .tick(let index):
             guard peers[index].isAlive else { return }
-            figures.expired += peers[index].store.expire(now: tick(index), entriesMax: 8)
+            statistics.expired += peers[index].store.expire(now: tick(index), entriesMax: 8)
             step(index, .tick)
             schedule(.tick(index), at: now + (peers[index].machine.isBusy ? 10_000_000 : 40_000_000))
         case .learn(let index, let version): learn(index, version)
@@ -195,7 +195,7 @@ package struct SimulatedQuorum {
         case .noAnswer(let index, let id): noAnswer(index, id)
         case .begin(let id): begin(id)
         case .timeOut(let id, let attempt, let isLast): timedOut(id, attempt, isLast: isLast)
-        case .again(let id, let attempt): if operations[id].attempt == attempt { tryAgain(id) }
+        case .retry(let id, let attempt): if operations[id].attempt == attempt { startAttempt(id) }
         case .loaded(let id, let value): loaded(id, value)
         case .evict(let index, let key): if peers[index].isAlive { evict(index, key) }
         case .change: try change()
@@ -214,16 +214,16 @@ package struct SimulatedQuorum {
         let store = try ByteStore(limit: 1 << 20, shards: 1)
         var configuration = VoterConfiguration(minimumPeers: scenario.minimumPeers ?? scenario.peers / 2 + 1)
         configuration.retryAfter = .milliseconds(10)
-        configuration.askAgainEvery = .milliseconds(40)
-        configuration.queryEvery = .milliseconds(50)
-        configuration.gatherFor = scenario.seed % 2 == 0 ? .zero : .milliseconds(30)
+        configuration.sealInterval = .milliseconds(40)
+        configuration.queryInterval = .milliseconds(50)
+        configuration.voterWaitTime = scenario.seed % 2 == 0 ? .zero : .milliseconds(30)
         configuration.slotRange = (keys.first?.id.slot.index).map { $0..<$0 + 1 } ?? 0..<1
         let cache = try store.register("c")
         peers.append(
             Peer(
                 id: id, machine: VoterMachine(configuration, scheme: machineScheme, me: id), store: store, cache: cache,
                 offset: scenario.skew == 0 ? 0 : UInt64.random(in: 0..<UInt64(scenario.skew), using: &random),
-                guards: Array(repeating: nil, count: keys.count)))
+                latestKnownStamps: Array(repeating: nil, count: keys.count)))
         side.append(0)
         schedule(.tick(index), at: now + 1)
         return index

@@ -2,45 +2,47 @@ internal import PeerCacheProtocol
 
 /// Simulates callers. The library's ``CallerOperation`` decides which peer they contact, how long they wait, and when they give up.
 extension SimulatedReplicas {
-    private static let patience: Int64 = 2_000_000_000
+    private static let callerTimeout: Int64 = 2_000_000_000
     /// How often a waiting caller checks whether it can continue, in nanoseconds.
-    private static let looksEvery: Int64 = 5_000_000
+    private static let pollInterval: Int64 = 5_000_000
 
     mutating func begin(_ id: OperationID) {
         guard let operation = operations[id] else { return }
         let way = callerOperation(for: operation)
-        operations[id]?.way = way
+        operations[id]?.callerState = way
         operations[id]?.beganAt = now
-        goOn(id, after: .begins)
+        resumeCaller(id, after: .begins)
     }
 
     private func callerOperation(for operation: Operation) -> CallerOperation {
         let kind: CallerOperation.Kind =
             switch operation.use {
-            case .increment: .change
-            case .read: .read(loads: false, isPatient: true)
+            case .increment: .update
+            case .read: .read(loads: false, waitsForOwner: true)
             case .logout, nil: operation.isRead ? .read(loads: true) : .write
             }
-        return CallerOperation(kind, timeout: Self.patience, now: now)
+        return CallerOperation(kind, timeout: Self.callerTimeout, now: now)
     }
 
-    mutating func goOn(_ id: OperationID, after event: CallerOperation.Event) {
+    mutating func resumeCaller(_ id: OperationID, after event: CallerOperation.Event) {
         guard var operation = operations[id] else { return }
         let caller = operation.caller, placement = peers[caller].placement
         guard peers[caller].isAlive, pause?.peer != caller else { return end(id) }
-        if scenario.mutant == .restartsDeadline, event == .waited(hasCome: true) { operation.way = callerOperation(for: operation) }
+        if scenario.mutant == .restartsDeadline, event == .waited(wasSignalled: true) {
+            operation.callerState = callerOperation(for: operation)
+        }
         operation.isWriting = false
-        let step = operation.way.next(after: event, owner: placement.owner(of: slot(operation.key)), now: now)
+        let step = operation.callerState.next(after: event, owner: placement.owner(of: slot(operation.key)), now: now)
         if case .wait(let other, let nanoseconds) = step {
             (operation.waitsFor, operation.waitsUntil) = (other, now + nanoseconds)
         } else {
-            operation.asked = placement.digest
+            operation.requestPlacementDigest = placement.digest
         }
         operations[id] = operation
         switch step {
         case .ask(let owner):
             guard let index = peers.firstIndex(where: { $0.id == owner }) else { return }
-            if now - operation.beganAt > Self.patience {
+            if now - operation.beganAt > Self.callerTimeout {
                 problem = "operation \(id) is retried after its deadline, at \(now / 1_000_000) ms"
             }
             if operation.use == .increment || operation.use == .read {
@@ -51,40 +53,42 @@ extension SimulatedReplicas {
                 send(caller, index, .write(id, key: operation.key, row: operation.row, seen: nil))
             }
         // Replicas may return stale values on behalf of an unresponsive owner, so the simulator does not read from them.
-        case .askCopies: goOn(id, after: .heldNowhere(isReached: true))
-        case .wait(_, let nanoseconds): queue.push(.look(id), at: now + min(nanoseconds, Self.looksEvery))
+        case .askReplicas: resumeCaller(id, after: .missedAtReplicas(isReached: true))
+        case .wait(_, let nanoseconds): queue.push(.look(id), at: now + min(nanoseconds, Self.pollInterval))
         case .load where operation.use == .read: end(id)
         case .load:
             let row = rows[operation.key]
             send(caller, caller, .got(id, row: row.exists ? row.version : nil, isHit: false))
         case .fail:
-            if !operation.way.isAmbiguous, !scenario.mayTimeOut { problem = "operation \(id) found no owner, at \(now / 1_000_000) ms" }
-            figures.failures += 1
+            if !operation.callerState.isAmbiguous, !scenario.mayTimeOut {
+                problem = "operation \(id) found no owner, at \(now / 1_000_000) ms"
+            }
+            statistics.failures += 1
             end(id)
         }
     }
 
     /// Resumes a waiting caller if the awaited peer is reachable, the placement has changed, or the wait has timed out.
-    mutating func look(_ id: OperationID) {
+    mutating func pollCaller(_ id: OperationID) {
         guard let operation = operations[id] else { return }
-        if let end = standsStill(operation.caller) { return queue.push(.look(id), at: end) }
+        if let end = stallEnd(operation.caller) { return queue.push(.look(id), at: end) }
         let other = operation.waitsFor.flatMap { id in peers.firstIndex { $0.id == id } }
         let isConnected = other.map { peers[$0].isAlive && side[$0] == side[operation.caller] } ?? false
-        let hasCome = isConnected || peers[operation.caller].placement.digest != operation.asked
-        guard hasCome || now >= operation.waitsUntil else { return queue.push(.look(id), at: now + Self.looksEvery) }
-        goOn(id, after: .waited(hasCome: hasCome))
+        let hasCome = isConnected || peers[operation.caller].placement.digest != operation.requestPlacementDigest
+        guard hasCome || now >= operation.waitsUntil else { return queue.push(.look(id), at: now + Self.pollInterval) }
+        resumeCaller(id, after: .waited(wasSignalled: hasCome))
     }
 
     /// Handles the loss of a request or its response.
-    mutating func unanswered(_ id: OperationID) {
+    mutating func handleLostRequest(_ id: OperationID) {
         guard let operation = operations[id] else { return }
-        goOn(id, after: .unanswered(.closed, mayHaveWritten: operation.use == .increment ? operation.isWriting : !operation.isRead))
+        resumeCaller(id, after: .unanswered(.closed, mayHaveWritten: operation.use == .increment ? operation.isWriting : !operation.isRead))
     }
 
     private mutating func end(_ id: OperationID) {
         guard let operation = operations.removeValue(forKey: id) else { return }
-        if operation.use == .increment, operation.way.isAmbiguous || operation.isWriting {
-            counts[operation.key - scenario.keys].unsure += 1
+        if operation.use == .increment, operation.callerState.isAmbiguous || operation.isWriting {
+            counts[operation.key - scenario.keys].indeterminate += 1
         }
         if operation.use == nil, !operation.isRead { isBeingWritten[operation.key] = false }
     }

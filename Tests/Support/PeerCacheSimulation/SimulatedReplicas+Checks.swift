@@ -6,23 +6,23 @@ internal import PeerCacheStore
 extension SimulatedReplicas {
     /// Checks that every replica in a settled cluster has all acknowledged writes. Anti-entropy would repair a missing write later, but the
     /// write would be lost if the other replicas left first.
-    mutating func checkCopies() {
-        guard scenario.keepsAll, let table, problem == nil else { return }
-        figures.checks += 1
-        for key in promised.indices where promised[key] > .zero && now - confirmedAt[key] > Self.copiesTake {
-            for holder in holders(of: key, by: table.placement).compactMap({ id in peers.firstIndex { $0.id == id } }) {
-                let stamp = held(holder, key)?.stamp ?? .zero
-                if stamp >= promised[key] { continue }
+    mutating func checkReplicas() {
+        guard scenario.requiresDurability, let table, problem == nil else { return }
+        statistics.checks += 1
+        for key in durableStamps.indices where durableStamps[key] > .zero && now - confirmedAt[key] > Self.replicationDelayMax {
+            for holder in replicas(of: key, by: table.placement).compactMap({ id in peers.firstIndex { $0.id == id } }) {
+                let stamp = storedEntry(holder, key)?.stamp ?? .zero
+                if stamp >= durableStamps[key] { continue }
                 problem =
-                    "key \(key), \(scenario.copies[cache(of: key)]) copies: peer \(holder) holds \(stamp), and \(promised[key]) "
+                    "key \(key), \(scenario.copies[cache(of: key)]) copies: peer \(holder) holds \(stamp), and \(durableStamps[key]) "
                     + "was confirmed, at \(now / 1_000_000) ms"
             }
-            assured[key] = promised[key]
+            replicatedStamps[key] = durableStamps[key]
         }
     }
 
     /// The time in nanoseconds after which a replicated write has either arrived or been reported as missed.
-    private static let copiesTake: Int64 = 10_000_000
+    private static let replicationDelayMax: Int64 = 10_000_000
 
     /// Lowers the expectations after a crash. Writes that only the victim had are lost, so the newest write known to a live peer is the one
     /// that must be kept.
@@ -31,24 +31,24 @@ extension SimulatedReplicas {
     /// exist.
     mutating func forgetLost(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
-        for key in promised.indices where promised[key] > .zero {
-            let isHeld = peers.indices.contains { peers[$0].isAlive && (held($0, key)?.stamp ?? .zero) >= promised[key] }
-            let hadCopies = scenario.ackedBy > 1 || (isSettled && assured[key] >= promised[key])
-            if hadCopies, !isHeld, scenario.copies[cache(of: key)] > 1, scenario.keepsAll {
-                problem = "key \(key): all copies of \(promised[key]) are lost with peer \(victim), at \(now / 1_000_000) ms"
+        for key in durableStamps.indices where durableStamps[key] > .zero {
+            let isHeld = peers.indices.contains { peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key] }
+            let hadCopies = scenario.ackedBy > 1 || (isSettled && replicatedStamps[key] >= durableStamps[key])
+            if hadCopies, !isHeld, scenario.copies[cache(of: key)] > 1, scenario.requiresDurability {
+                problem = "key \(key): all copies of \(durableStamps[key]) are lost with peer \(victim), at \(now / 1_000_000) ms"
             }
-            if !hadCopies || !isHeld { promised[key] = .zero }
-            assured[key] = .zero
+            if !hadCopies || !isHeld { durableStamps[key] = .zero }
+            replicatedStamps[key] = .zero
         }
-        for key in newest.indices where guardStamp(victim, key) >= newest[key] && !isKnown(key, newest[key]) {
+        for key in newest.indices where latestKnownStamp(victim, key) >= newest[key] && !isKnown(key, newest[key]) {
             trace?("\(now / 1_000_000) key \(key): \(newest[key].clock) is lost")
-            newest[key] = peers.indices.filter { peers[$0].isAlive }.map { guardStamp($0, key) }.max() ?? .zero
+            newest[key] = peers.indices.filter { peers[$0].isAlive }.map { latestKnownStamp($0, key) }.max() ?? .zero
             confirmed[key] = 0
         }
     }
 
     /// Whether every slot is available on as many peers as each cache requires.
-    private func isHeldByAll(_ table: Table) -> Bool {
+    private func isFullyReplicated(_ table: Table) -> Bool {
         let indices = table.placement.members.map { member in peers.firstIndex { $0.id == member.id } ?? 0 }
         return Slot.all.allSatisfy { slot in
             table.placement.peerIndices(of: slot, copies: scenario.copies.max() ?? 0).allSatisfy { member in
@@ -63,22 +63,22 @@ extension SimulatedReplicas {
         guard let table else { return }
         for index in table.present where peers[index].isAlive {
             let machine = peers[index].machine
-            if machine.unsettledCount + machine.owedCount + machine.dirtyCount > 0 {
+            if machine.unsettledCount + machine.pendingHandoffCount + machine.dirtyCount > 0 {
                 problem =
-                    "peer \(index): \(machine.unsettledCount) slots unsettled, \(machine.owedCount) owed, \(machine.dirtyCount) dirty at the end"
+                    "peer \(index): \(machine.unsettledCount) slots unsettled, \(machine.pendingHandoffCount) owed, \(machine.dirtyCount) dirty at the end"
             }
             if let broken = peers[index].store.checkInvariants() { problem = "peer \(index): \(broken)" }
         }
-        if scenario.surges, problem == nil, !isHeldByAll(table) { problem = "a slot is missing a replica" }
-        checkCopies()
+        if scenario.surges, problem == nil, !isFullyReplicated(table) { problem = "a slot is missing a replica" }
+        checkReplicas()
         checkCounts()
         checkSessionCopies()
         for key in 0..<scenario.keys {
             guard let any = table.placed.first else { return }
-            let holders = holders(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
-            let stamps = holders.map { held($0, key)?.stamp }
+            let holders = replicas(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
+            let stamps = holders.map { storedEntry($0, key)?.stamp }
             // Anti-entropy does not compare entries near a watermark, so a silently lost removal can leave an earlier one in its place.
-            let differOnlyInRemovals = scenario.silentLosses > 0 && holders.allSatisfy { held($0, key)?.row == nil }
+            let differOnlyInRemovals = scenario.silentLosses > 0 && holders.allSatisfy { storedEntry($0, key)?.row == nil }
             if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals {
                 problem = "key \(key): replicas \(holders) differ: \(stamps)"
             }
@@ -89,11 +89,13 @@ extension SimulatedReplicas {
                 // A value may expire or lose its tag before a repair or a merge delivers it. An older tombstone then stays, which reads
                 // as the miss that every other holder returns.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
-                if mayBeUndelivered, holders.allSatisfy({ held($0, key)?.row == nil }) { continue }
+                if mayBeUndelivered, holders.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
                 problem = "key \(key): peer \(holder) holds \(stamp) at the end, but \(newest[key]) was acknowledged"
             }
             // Clocks of two sides differ: the highest stamp wins.
-            guard !scenario.splits, let owner = holders.first, let row = held(owner, key)?.row, row < confirmed[key] else { continue }
+            guard !scenario.splits, let owner = holders.first, let row = storedEntry(owner, key)?.row, row < confirmed[key] else {
+                continue
+            }
             problem = "key \(key): version \(row) is stored at the end, but \(confirmed[key]) was written"
         }
     }

@@ -10,20 +10,20 @@ extension SimulatedReplicas {
         enum Logout { case unknown, acknowledged }
 
         /// The number of acknowledged increments, and the number of increments whose outcome is unknown.
-        var sure = 0, unsure = 0
+        var sure = 0, indeterminate = 0
         var logout: Logout?
         var changedAt: Int64 = 0
     }
 
     /// With `ackedBy: 1`, crashes and partitions may lose increments.
-    private var countsAll: Bool { scenario.sessions > 0 || scenario.keepsAll && !scenario.isStale }
+    private var countsAll: Bool { scenario.sessions > 0 || scenario.requiresDurability && !scenario.allowsStaleReads }
 
     // MARK: Callers
 
     mutating func beginCount() {
         let candidates = scenario.sessions > 0 ? Array(peers.indices) : table?.placed ?? []
         let callers = candidates.filter { index in
-            peers[index].isAlive && peers[index].version >= 0 && standsStill(index) == nil && (scenario.sessions > 0 || !isApart(index))
+            peers[index].isAlive && peers[index].version >= 0 && stallEnd(index) == nil && (scenario.sessions > 0 || !isApart(index))
         }
         guard let caller = callers.randomElement(using: &random) else { return }
         // Sometimes start two operations at once, so that they conflict.
@@ -33,7 +33,7 @@ extension SimulatedReplicas {
             if use == .logout { counts[number].logout = .unknown }
             lastOperation += 1
             operations[lastOperation] = Operation(
-                key: scenario.keys + number, caller: caller, isRead: use == .read, floor: counts[number].sure, use: use)
+                key: scenario.keys + number, caller: caller, isRead: use == .read, minimumVersion: counts[number].sure, use: use)
             queue.push(.begin(lastOperation), at: now)
         }
     }
@@ -51,14 +51,14 @@ extension SimulatedReplicas {
         return count.logout != nil || scenario.hasLoaders && number.isMultiple(of: 2) ? nil : .read
     }
 
-    mutating func looked(_ id: OperationID, _ row: Int?, _ seen: Stamp, by owner: Int, isApart: Bool) {
+    mutating func handleVersionedValue(_ id: OperationID, _ row: Int?, _ seen: Stamp, by owner: Int, isApart: Bool) {
         guard let operation = operations[id] else { return }
-        if row ?? 0 < operation.floor, countsAll, !isApart, counts[operation.key - scenario.keys].logout == nil {
+        if row ?? 0 < operation.minimumVersion, countsAll, !isApart, counts[operation.key - scenario.keys].logout == nil {
             problem =
-                "counter \(operation.key) is \(row ?? 0) at peer \(owner), after \(operation.floor) increments, at \(now / 1_000_000) ms"
+                "counter \(operation.key) is \(row ?? 0) at peer \(owner), after \(operation.minimumVersion) increments, at \(now / 1_000_000) ms"
         }
         guard operation.use == .increment else {
-            figures.sessionReads += 1
+            statistics.sessionReads += 1
             return operations[id] = nil
         }
         operations[id]?.isWriting = true
@@ -68,21 +68,21 @@ extension SimulatedReplicas {
     mutating func counted(_ operation: Operation, isApart: Bool) {
         let number = operation.key - scenario.keys
         counts[number].changedAt = now
-        if isApart { figures.writesApart += 1 }
+        if isApart { statistics.writesApart += 1 }
         if operation.use == .logout {
             counts[number].logout = .acknowledged
         } else if !isApart {
             // An increment in another group started from a false miss, so it must not count.
             counts[number].sure += 1
-            figures.counted += 1
+            statistics.counted += 1
         }
     }
 
     // MARK: Owners
 
-    mutating func look(_ index: Int, _ caller: Int, _ id: OperationID, _ key: Int) {
+    mutating func handleVersionedRead(_ index: Int, _ caller: Int, _ id: OperationID, _ key: Int) {
         guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(id)) }
-        send(index, caller, .looked(id, row: read(index, key), guardStamp(index, key), isApart: hasFoundedOwnGroup(index)))
+        send(index, caller, .looked(id, row: read(index, key), latestKnownStamp(index, key), isApart: hasFoundedOwnGroup(index)))
     }
 
     // MARK: Final checks
@@ -91,11 +91,11 @@ extension SimulatedReplicas {
         guard countsAll, problem == nil, let any = table?.placed.first else { return }
         for (number, count) in counts.enumerated() where count.logout == nil {
             let key = scenario.keys + number
-            guard let owner = holders(of: key, by: peers[any].placement).first.flatMap(index(of:)) else { continue }
-            let row = held(owner, key)?.row ?? 0
-            if !(count.sure...count.sure + count.unsure ~= row) {
+            guard let owner = replicas(of: key, by: peers[any].placement).first.flatMap(index(of:)) else { continue }
+            let row = storedEntry(owner, key)?.row ?? 0
+            if !(count.sure...count.sure + count.indeterminate ~= row) {
                 problem =
-                    "counter \(key) is \(row) at the end, after \(count.sure) acknowledged and \(count.unsure) indeterminate increments"
+                    "counter \(key) is \(row) at the end, after \(count.sure) acknowledged and \(count.indeterminate) indeterminate increments"
             }
         }
     }

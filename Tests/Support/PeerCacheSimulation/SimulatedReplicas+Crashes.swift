@@ -5,7 +5,7 @@ internal import PeerCacheTestTools
 
 /// Simulates writes that several replicas acknowledge, crashes of their owners, and the callers' journals.
 ///
-/// It drives the library's `CallerJournal` and `CopyProgress` in the same way as `CopyTracker` and `WriteJournal` do.
+/// It drives the library's `CallerJournal` and `ReplicationProgress` in the same way as `ReplicationTracker` and `WriteJournal` do.
 extension SimulatedReplicas {
     /// A period during which a peer processes no events.
     struct Stall {
@@ -13,7 +13,7 @@ extension SimulatedReplicas {
         let end: Int64
     }
 
-    struct Unconfirmed {
+    struct PendingWrite {
         let caller: Int
         let stamp: Stamp
         let leaseGeneration: UInt64
@@ -21,8 +21,8 @@ extension SimulatedReplicas {
         var confirmations: WriteConfirmations
     }
 
-    struct Safety {
-        var progress = CopyProgress()
+    struct ReplicationTracking {
+        var progress = ReplicationProgress()
         var journal = CallerJournal()
         /// The replicas that have yet to confirm the writes of the current round, or nil if no round is pending.
         var asked: [Int]?
@@ -30,7 +30,7 @@ extension SimulatedReplicas {
 
     // MARK: Crashes
 
-    func standsStill(_ index: Int) -> Int64? { stall.flatMap { $0.peer == index && now < $0.end ? $0.end : nil } }
+    func stallEnd(_ index: Int) -> Int64? { stall.flatMap { $0.peer == index && now < $0.end ? $0.end : nil } }
 
     /// Schedules a crash and stalls another peer, so that the victim's last messages may reach only some replicas.
     mutating func crashSoon(_ victim: Int, _ table: Table) {
@@ -52,10 +52,10 @@ extension SimulatedReplicas {
         write.confirmations.record(isConfirmed: response == .confirmed)
         unconfirmed[id] = write.confirmations.isFinished ? nil : write
         guard write.confirmations.isFinished else { return }
-        guard peers[owner].isAlive, write.confirmations.isConfirmed || !write.isRequired else { return unanswered(id) }
+        guard peers[owner].isAlive, write.confirmations.isConfirmed || !write.isRequired else { return handleLostRequest(id) }
         let generation = peers[owner].lease.generation
         guard OwnerWrite.mayAcknowledge(storedIn: write.leaseGeneration, current: generation, holdsLease: holdsLease(owner)) else {
-            return unanswered(id)
+            return handleLostRequest(id)
         }
         send(owner, write.caller, .written(id, stamp, isApart: false))
     }
@@ -65,7 +65,7 @@ extension SimulatedReplicas {
     mutating func noteInJournal(_ operation: Operation, _ stamp: Stamp, at owner: Int) {
         guard CallerJournal.isNeeded(ackedBy: ackedBy(of: operation.key), copies: scenario.copies[cache(of: operation.key)]) else { return }
         let entry = CallerJournal.Entry(cache: id(operation.key).cache, key: Array("\(operation.key)".utf8), stamp: stamp)
-        if !peers[operation.caller].safety.journal.note(entry, at: peers[owner].id) { problem = "a journal is full" }
+        if !peers[operation.caller].safety.journal.record(entry, at: peers[owner].id) { problem = "a journal is full" }
     }
 
     /// Runs every 100 ms. As an owner, the peer checks that its replicas have received its writes. As a caller, it polls the owners for
@@ -73,7 +73,7 @@ extension SimulatedReplicas {
     mutating func followWrites(_ index: Int) {
         guard peers[index].isAlive else { return }
         queue.push(.follow(index), at: now + 100_000_000)
-        guard standsStill(index) == nil, peers[index].version >= 0 else { return }
+        guard stallEnd(index) == nil, peers[index].version >= 0 else { return }
         peers[index].safety.progress.beginRound(clock: mint(index, above: .zero).clock)
         if peers[index].safety.asked == nil, let sent = peers[index].safety.progress.sentInRound {
             let holders = sent.compactMap { sent in peers.firstIndex { $0.id == sent.holder } }
@@ -102,7 +102,7 @@ extension SimulatedReplicas {
 
     /// - Parameter clock: The other peer's replication progress, or nil if it did not respond.
     mutating func progressed(_ index: Int, _ other: Int, through clock: UInt64?, isRound: Bool) {
-        guard isRound else { return peers[index].safety.journal.copied(through: clock ?? 0, by: peers[other].id) }
+        guard isRound else { return peers[index].safety.journal.removeReplicated(through: clock ?? 0, by: peers[other].id) }
         let missed = peers[index].safety.progress.recordCheck(of: peers[other].id, isAnswered: clock != nil, connectionCount: 1)
         for slot in missed?.slots ?? [] { peers[index].machine.markDirty(slot, at: peers[other].id) }
         peers[index].safety.asked?.removeAll { $0 == other }
@@ -123,7 +123,7 @@ extension SimulatedReplicas {
     }
 
     mutating func removedOlder(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int, isDone: Bool) {
-        if isDone, CallerJournal.isReplayFinal(isObserver: false, holdsLease: holdsLease(index)) { return figures.replays += 1 }
+        if isDone, CallerJournal.isReplayFinal(isObserver: false, holdsLease: holdsLease(index)) { return statistics.replays += 1 }
         if tries < 1_000 { queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000) }
     }
 
@@ -133,7 +133,7 @@ extension SimulatedReplicas {
         guard admitRequest(index, key) else { return false }
         var write = OwnerWrite(removingOlderThan: entry.stamp)
         let (result, stamp) = put(index, key, nil, &write)
-        if case .copy = write.next(after: result, others: 1) { copy(index, key, stamp, nil) }
+        if case .replicate = write.next(after: result, others: 1) { copy(index, key, stamp, nil) }
         return true
     }
 }

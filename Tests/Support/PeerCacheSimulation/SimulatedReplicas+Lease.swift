@@ -25,7 +25,7 @@ extension SimulatedReplicas {
         update(&peers[index].lease, now)
         guard let change = peers[index].lease.pendingChange else { return }
         trace?("\(now / 1_000_000) the lease of peer \(index) is \(peers[index].lease.status)")
-        if peers[index].lease.status == .lapsed { figures.lapses += 1 }
+        if peers[index].lease.status == .lapsed { statistics.lapses += 1 }
         if scenario.mutant != .ignoresLease || peers[index].lease.generation == 1 { for input in change.inputs { step(index, input) } }
         peers[index].lease.acknowledge(change)
     }

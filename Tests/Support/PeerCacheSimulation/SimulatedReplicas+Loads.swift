@@ -5,15 +5,15 @@ internal import PeerCacheTestTools
 
 /// Simulates loads at owners and at callers, failing loaders, and the stale values that are served when a load fails.
 extension SimulatedReplicas {
-    /// The TTL of a value, in milliseconds. `afterlife` is the stale window that follows it, in ticks.
-    static let life: Int64 = 1_500
-    static let afterlife: UInt32 = 300
+    /// The TTL of a value, in milliseconds. `staleWindowTicks` is the stale window that follows it, in ticks.
+    static let ttlMilliseconds: Int64 = 1_500
+    static let staleWindowTicks: UInt32 = 300
 
-    func ttl(of key: Int) -> Duration? { scenario.expires && key < scenario.keys ? .milliseconds(Self.life) : nil }
+    func ttl(of key: Int) -> Duration? { scenario.expires && key < scenario.keys ? .milliseconds(Self.ttlMilliseconds) : nil }
 
     mutating func load(_ index: Int, _ operation: OperationID, _ key: Int) {
-        misses(index, key)
-        let lease = mint(index, above: guardStamp(index, key)), digest = peers[index].placement.digest
+        checkMiss(index, key)
+        let lease = mint(index, above: latestKnownStamp(index, key)), digest = peers[index].placement.digest
         if scenario.callersLoad, Bool.random(using: &random), let caller = operations[operation]?.caller {
             return send(index, caller, .yourTurn(operation, key: key, lease: lease, digest: digest))
         }
@@ -41,13 +41,14 @@ extension SimulatedReplicas {
     mutating func fill(_ index: Int, _ id: OperationID, _ key: Int, _ lease: Stamp, _ row: Int?, _ digest: UInt64) {
         guard let operation = operations[id] else { return }
         guard let row else {
-            figures.failedLoads += 1
+            statistics.failedLoads += 1
             // Fall back to an expired value, but never to a removed one.
-            let isHolder = holders(of: key, by: peers[index].placement).contains(peers[index].id)
-            guard let expired = access(index, key).isReadable(isHolder: isHolder) ? held(index, key, orExpired: true)?.row : nil else {
+            let isHolder = replicas(of: key, by: peers[index].placement).contains(peers[index].id)
+            guard let expired = access(index, key).isReadable(isReplica: isHolder) ? storedEntry(index, key, orExpired: true)?.row : nil
+            else {
                 return queue.push(.begin(id), at: now + 5_000_000)
             }
-            figures.expiredHits += 1
+            statistics.expiredHits += 1
             return send(index, operation.caller, .got(id, row: expired, isHit: true))
         }
         let isCurrent = access(index, key).mayFill(loadedUnder: digest, current: peers[index].placement.digest)

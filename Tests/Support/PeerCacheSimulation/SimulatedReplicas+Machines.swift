@@ -40,19 +40,19 @@ extension SimulatedReplicas {
     mutating func step(_ index: Int, _ input: ReplicaMachine.Input, _ placement: Placement? = nil) {
         var effects: [ReplicaMachine.Effect] = []
         let store = peers[index].store
-        peers[index].machine.handle(input, now: Instant(nanoseconds: now, hlc: reading(index)), isEmpty: store.isBlank, into: &effects)
+        peers[index].machine.handle(input, now: Instant(nanoseconds: now, hlc: reading(index)), isEmpty: store.isEmpty, into: &effects)
         carryOut(effects, index)
         if let placement { peers[index].placement = placement }
         for effect in effects {
             guard case .call(let id, let question, let other) = effect, let to = self.index(of: other) else { continue }
             switch question {
-            case .report(let slots, _): send(index, to, .question(id, PageWriter.claim(slots), question))
-            case .missed(let slots, _): send(index, to, .question(id, PageWriter.claim(slots, isMissed: true), question))
-            case .pull(let pull, _, _): send(index, to, .question(id, PageWriter.pull(pull), question))
+            case .report(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots), question))
+            case .missed(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots, isMissed: true), question))
+            case .pull(let pull, _, _): send(index, to, .question(id, PayloadEncoder.pull(pull), question))
             case .compare(let buckets):
                 let summaries = exchange(index).summaries(of: buckets, for: other, isComparable: isComparable(index))
-                send(index, to, .question(id, PageWriter.compare(summaries), question))
-            case .repair(let bucket): send(index, to, .question(id, PageWriter.pull(PullRequest(only: bucket)), question))
+                send(index, to, .question(id, PayloadEncoder.compare(summaries), question))
+            case .repair(let bucket): send(index, to, .question(id, PayloadEncoder.pull(PullRequest(only: bucket)), question))
             }
         }
     }
@@ -63,7 +63,11 @@ extension SimulatedReplicas {
             switch effect {
             case .store(let slot, let change):
                 if trace != nil { trace(index, "does \(change) in the slot of", of: SlotSet([slot])) }
-                if change == .forget { peers[index].store.forget(slot) } else { peers[index].store.apply(change, to: slot, caches: caches) }
+                if change == .discard {
+                    peers[index].store.release(slot)
+                } else {
+                    peers[index].store.apply(change, to: slot, caches: caches)
+                }
             case .publish(let slot, let availability):
                 if trace != nil { trace(index, "is \(availability) for the slot of", of: SlotSet([slot])) }
                 peers[index].availability[slot.index] = availability
@@ -76,12 +80,13 @@ extension SimulatedReplicas {
         let requesterID = peers[requester].id, store = peers[index].store
         switch question {
         case .report(_, let digest), .missed(_, let digest):
-            guard peers[index].placement.digest == digest, let claim = bytes.withUnsafeBytes({ try? PageReader.claim($0) }) else {
+            guard peers[index].placement.digest == digest, let claim = bytes.withUnsafeBytes({ try? PayloadDecoder.reportRequest($0) })
+            else {
                 return .disagrees
             }
             if claim.isMissed { step(index, .missed(claim.slots, reportedBy: requesterID)) }
             var effects: [ReplicaMachine.Effect] = []
-            let answer = peers[index].machine.answer(to: claim.slots, of: requesterID, isEmpty: store.isBlank, into: &effects)
+            let answer = peers[index].machine.answer(to: claim.slots, of: requesterID, isEmpty: store.isEmpty, into: &effects)
             carryOut(effects, index)
             for key in 0..<(trace == nil ? 0 : scenario.keys) {
                 if let copy = answer.report?[slot(key)] {
@@ -95,16 +100,17 @@ extension SimulatedReplicas {
                 ? .notHeld : exchange(index).page(part, withExpired: true, since: since).map { .bytes($0) } ?? .notHeld
         case .repair(let bucket): return exchange(index).page(PullRequest(only: bucket), withExpired: false).map { .bytes($0) } ?? .notHeld
         case .compare:
-            guard let summaries = bytes.withUnsafeBytes({ try? PageReader.compare($0) }) else { return .notHeld }
+            guard let summaries = bytes.withUnsafeBytes({ try? PayloadDecoder.compare($0) }) else { return .notHeld }
             return .bytes(
-                PageWriter.differences(exchange(index).differences(from: summaries, of: requesterID, isComparable: isComparable(index))))
+                PayloadEncoder.differences(exchange(index).differences(from: summaries, of: requesterID, isComparable: isComparable(index)))
+            )
         }
     }
 
     mutating func answered(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ question: Question, from other: Int) {
-        let answer: ReplicaMachine.Answer
+        let answer: ReplicaMachine.Response
         switch response {
-        case .disagrees: answer = .disagrees
+        case .disagrees: answer = .placementMismatch
         case .notHeld: answer = .notHeld
         case .report(let bytes, let tagRemovals):
             for cache in scenario.copies.indices.map({ CacheIndex(UInt16($0)) }) {
@@ -118,13 +124,15 @@ extension SimulatedReplicas {
 
     private mutating func read(
         _ bytes: UnsafeRawBufferPointer, answering question: Question, _ id: ReplicaMachine.CallID, at index: Int, from other: Int
-    ) -> ReplicaMachine.Answer {
+    ) -> ReplicaMachine.Response {
         switch question {
         case .report, .missed: return .none
-        case .compare: return (try? PageReader.differences(bytes)).map { .differ($0) } ?? .none
+        case .compare: return (try? PayloadDecoder.differences(bytes)).map { .differ($0) } ?? .none
         case .pull(let pull, _, _):
-            guard let page = exchange(index).apply(bytes, asked: pull, modes: peers[index].machine.pageModes(of: id)) else { return .none }
-            figures.pages += 1
+            guard let page = exchange(index).apply(bytes, request: pull, modes: peers[index].machine.batchModes(of: id)) else {
+                return .none
+            }
+            statistics.pages += 1
             if page.refused > 0 { problem = "a transfer batch had rejected entries: \(page)" }
             fetchDeferred(page, at: index, from: other)
             trace(index, "has from \(other) the slots of", of: SlotSet(pull.slots.prefix(page.slots)))
@@ -137,17 +145,17 @@ extension SimulatedReplicas {
             guard let page else { return .none }
             for message in shipped { send(index, other, message) }
             fetchDeferred(page, at: index, from: other)
-            figures.repairs += 1
+            statistics.repairs += 1
             return .repaired(bytes: page.bytes)
         }
     }
 
     /// Copies the values that did not fit into a transfer batch. The simulator does this instantly.
-    private mutating func fetchDeferred(_ page: PageResult, at index: Int, from other: Int) {
+    private mutating func fetchDeferred(_ page: TransferBatchResult, at index: Int, from other: Int) {
         for key in page.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
-            if let (stamp, row) = held(other, key) { apply(index, key, stamp, row) }
+            if let (stamp, row) = storedEntry(other, key) { apply(index, key, stamp, row) }
         }
-        for floor in page.floors { peers[index].store.raiseFloor(floor) }
+        for floor in page.watermarks { peers[index].store.raiseFloor(floor) }
     }
 
     // MARK: Tracing

@@ -15,7 +15,7 @@ extension SimulatedReplicas {
             let index = try store.register("\(cache)")
             store.setWatermarkIsolated(true, index)
             guard isReloadable(cache: cache) else { continue }
-            if scenario.expires { store.setAfterlife(index, ticks: Self.afterlife) }
+            if scenario.expires { store.setStaleWindow(index, ticks: Self.staleWindowTicks) }
             if scenario.hasLoaders, scenario.mutant != .evictsWithoutPreference { try store.setReloadable(index) }
         }
         peers.append(
@@ -65,10 +65,10 @@ extension SimulatedReplicas {
         guard started < scenario.operations, scenario.silentLosses == 0 else { return }
         queue.push(.change, at: now + Int64(Int.random(in: scenario.changesEvery, using: &random)) * 1_000_000)
         guard let table, !scenario.isFilled || started > scenario.keys else { return }
-        if scenario.isGated || scenario.surges {
+        if scenario.waitsUntilSettled || scenario.surges {
             let isSettled = isSettled(table)
-            if isSettled, scenario.surges { checkCopies() }
-            if scenario.isGated, !isSettled { return }
+            if isSettled, scenario.surges { checkReplicas() }
+            if scenario.waitsUntilSettled, !isSettled { return }
         }
         if scenario.sessions > 0 { return try injectSessionFault(table) }
         if scenario.surges, Int.random(in: 0..<4, using: &random) > 0 { return surge(table.placed) }
@@ -80,7 +80,7 @@ extension SimulatedReplicas {
         case 0 where table.placed.count < 7: try join(table)
         case 1 where table.placed.count > 2:
             guard let leaver = table.placed.randomElement(using: &random) else { return }
-            figures.leaves += 1
+            statistics.leaves += 1
             peers[leaver].leavesAt = now + 500_000_000
             publish(placed: table.placed.filter { $0 != leaver }, present: table.present)
         case 2 where table.placed.count > 2:
@@ -93,12 +93,12 @@ extension SimulatedReplicas {
 
     mutating func join(_ table: Table) throws {
         try addPeer()
-        figures.joins += 1
+        statistics.joins += 1
         publish(placed: table.placed + [peers.count - 1], present: table.present + [peers.count - 1])
     }
 
     mutating func crash(_ victim: Int, _ table: Table) {
-        figures.crashes += 1
+        statistics.crashes += 1
         peers[victim].isAlive = false
         trace?("\(now / 1_000_000) peer \(victim) crashes")
         peers[victim].hasCrashed = true
@@ -115,7 +115,7 @@ extension SimulatedReplicas {
             && table.present.allSatisfy {
                 let machine = peers[$0].machine
                 return peers[$0].placement.digest == table.placement.digest
-                    && machine.unsettledCount + machine.owedCount + machine.dirtyCount == 0
+                    && machine.unsettledCount + machine.pendingHandoffCount + machine.dirtyCount == 0
             }
     }
 
@@ -124,7 +124,7 @@ extension SimulatedReplicas {
         (isSplit, splitAt) = (true, now)
         // These writes may not have reached their replicas yet.
         for key in newest.indices where now - confirmedAt[key] < 10_000_000 { newest[key] = .zero }
-        figures.splits += 1
+        statistics.splits += 1
         for index in members { side[index] = Int.random(in: 0..<2, using: &random) }
         now += Self.failureDetection
         for part in 0..<2 {
@@ -145,7 +145,7 @@ extension SimulatedReplicas {
 
     mutating func leaveIfDone(_ index: Int) {
         guard let at = peers[index].leavesAt, now >= at, let table, peers[index].placement.digest == table.placement.digest else { return }
-        guard peers[index].machine.owedCount + peers[index].machine.dirtyCount == 0 || now - at > 20_000_000_000 else { return }
+        guard peers[index].machine.pendingHandoffCount + peers[index].machine.dirtyCount == 0 || now - at > 20_000_000_000 else { return }
         peers[index].leavesAt = nil
         peers[index].isAlive = false
         publish(placed: table.placed, present: table.present.filter { $0 != index })

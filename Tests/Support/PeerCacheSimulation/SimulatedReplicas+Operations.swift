@@ -32,7 +32,7 @@ extension SimulatedReplicas {
         switch event {
         case .tick(let index):
             guard peers[index].isAlive else { return }
-            if pause?.peer != index || pause?.isWhole == false, standsStill(index) == nil {
+            if pause?.peer != index || pause?.stopsStateMachine == false, stallEnd(index) == nil {
                 sendRenewals(index)
                 sendRecentReads(index)
                 step(index, .tick)
@@ -40,7 +40,7 @@ extension SimulatedReplicas {
             leaveIfDone(index)
             queue.push(.tick(index), at: now + (peers[index].machine.isBusy ? 10_000_000 : 100_000_000))
         case .learn(let index, let version):
-            if let end = standsStill(index) { return queue.push(event, at: end) }
+            if let end = stallEnd(index) { return queue.push(event, at: end) }
             learn(index, version)
         case .deliver(let from, let to, let message): deliver(message, from: from, to: to)
         case .noAnswer(let index, let id): if peers[index].isAlive { step(index, .answered(id, .none)) }
@@ -57,7 +57,7 @@ extension SimulatedReplicas {
         case .beginRemovalRound(let id): beginRemovalRound(id)
         case .endRemovalRound(let id): endRemovalRound(id)
         case .begin(let id): begin(id)
-        case .look(let id): look(id)
+        case .look(let id): pollCaller(id)
         case .crash(let victim): if let table { crash(victim, table) }
         case .follow(let index): followWrites(index)
         case .replay(let index, let entry, let tries): replay(index, entry, tries)
@@ -66,7 +66,8 @@ extension SimulatedReplicas {
 
     /// Sends a message. Messages between two peers arrive in order or not at all, and a lost request gets no response.
     mutating func send(_ from: Int, _ to: Int, _ message: Message) {
-        if scenario.slowAnswers > 0, case .answer(_, _, .report) = message, Int.random(in: 0..<1_000, using: &random) < scenario.slowAnswers
+        if scenario.slowResponses > 0, case .answer(_, _, .report) = message,
+            Int.random(in: 0..<1_000, using: &random) < scenario.slowResponses
         {
             // The library responds from a separate task, so later messages may overtake this one.
             return queue.push(
@@ -81,15 +82,15 @@ extension SimulatedReplicas {
     private mutating func deliver(_ message: Message, from: Int, to: Int) {
         guard peers[from].isAlive || !isQuestion(message) else { return }
         if peers[from].cutFrom.contains(to) { return lost(message, from: from, to: to) }
-        if let end = standsStill(to) { return queue.push(.deliver(from: from, to: to, message), at: end) }
+        if let end = stallEnd(to) { return queue.push(.deliver(from: from, to: to, message), at: end) }
         guard peers[to].isAlive, side[from] == side[to] else { return lost(message, from: from, to: to) }
         if scenario.losses > 0, started < scenario.operations, Int.random(in: 0..<1_000, using: &random) < scenario.losses {
-            figures.losses += 1
+            statistics.losses += 1
             trace?("\(now / 1_000_000) from \(from) to \(to) is lost: \(message)")
             return lost(message, from: from, to: to)
         }
         if scenario.silentLosses > 0, case .apply = message, Int.random(in: 0..<1_000, using: &random) < scenario.silentLosses {
-            figures.losses += 1
+            statistics.losses += 1
             return
         }
         // Every frame carries the sender's clock.
@@ -103,25 +104,25 @@ extension SimulatedReplicas {
         case .reads(let notice): notice.hashes.withUnsafeBytes { peers[to].store.noteReads($0, in: notice.cache) }
         case .get(let operation, let key): get(to, from, operation, key)
         case .fetch(let operation, let key, let caller):
-            let found = held(to, key, countsAsUse: true)
+            let found = storedEntry(to, key, countsAsUse: true)
             send(to, from, .fetched(operation, key: key, caller: caller, found?.stamp ?? .zero, row: found?.row))
         case .fetched(let operation, let key, let caller, let stamp, let row): fetched(to, caller, operation, key, stamp, row)
         case .write(let operation, let key, let row, let seen): write(to, from, operation, key, row, seen: seen)
-        case .got(let operation, let row, let isHit): got(operation, row, isHit: isHit)
-        case .written(let operation, let stamp, let isApart): written(operation, stamp, by: from, isApart: isApart)
-        case .notOwner(let operation): goOn(operation, after: .refused(isAgreed: true))
-        case .look(let operation, let key): look(to, from, operation, key)
-        case .looked(let operation, let row, let seen, let isApart): looked(operation, row, seen, by: from, isApart: isApart)
+        case .got(let operation, let row, let isHit): handleReadResponse(operation, row, isHit: isHit)
+        case .written(let operation, let stamp, let isApart): handleWriteResponse(operation, stamp, by: from, isApart: isApart)
+        case .notOwner(let operation): resumeCaller(operation, after: .refused(isAgreed: true))
+        case .look(let operation, let key): handleVersionedRead(to, from, operation, key)
+        case .looked(let operation, let row, let seen, let isApart): handleVersionedValue(operation, row, seen, by: from, isApart: isApart)
         case .overtaken(let operation):
-            figures.overtaken += 1
-            goOn(operation, after: .overtaken)
+            statistics.overtaken += 1
+            resumeCaller(operation, after: .conflict)
         case .yourTurn(let operation, let key, let lease, let digest): beginLoad(at: to, for: from, operation, key, lease, digest)
         case .fill(let operation, let key, let lease, let row, let digest): fill(to, operation, key, lease, row, digest)
         case .copy(let operation, let key, let stamp, let row):
             let status = ResponseStatus(apply(to, key, stamp, row))
             send(to, from, .copied(operation, key: key, stamp, .init(status, needsEntry: row != nil)))
         case .copied(let operation, let key, let stamp, let response): copied(operation, key, stamp, response, by: from, to: to)
-        case .askProgress(let isRound): send(to, from, .progress(through: peers[to].safety.progress.through, isRound: isRound))
+        case .askProgress(let isRound): send(to, from, .progress(through: peers[to].safety.progress.replicatedThrough, isRound: isRound))
         case .progress(let clock, let isRound): progressed(to, from, through: clock, isRound: isRound)
         case .removeOlder(let entry, let tries): send(to, from, .removedOlder(entry, tries: tries, isDone: removeOlder(to, entry)))
         case .removedOlder(let entry, let tries, let isDone): removedOlder(to, entry, tries, isDone: isDone)
@@ -142,7 +143,7 @@ extension SimulatedReplicas {
         case .get(let operation, _), .got(let operation, _, _), .write(let operation, _, _, _), .written(let operation, _, _),
             .notOwner(let operation), .overtaken(let operation), .look(let operation, _), .looked(let operation, _, _, _),
             .yourTurn(let operation, _, _, _), .fill(let operation, _, _, _, _):
-            unanswered(operation)
+            handleLostRequest(operation)
         case .fetch(let operation, let key, let caller): fetched(from, caller, operation, key, .zero, nil)
         case .fetched(let operation, let key, let caller, _, _): fetched(to, caller, operation, key, .zero, nil)
         case .askClock(let id), .clock(let id): removals[id]?.lacksClock = true
@@ -179,30 +180,30 @@ extension SimulatedReplicas {
         guard let caller = callers.randomElement(using: &random) else { return }
         let isRead = isBeingWritten[key] || (!isFilling && Int.random(in: 0..<4, using: &random) > 0)
         lastOperation += 1
-        var operation = Operation(key: key, caller: caller, isRead: isRead, floor: confirmed[key])
+        var operation = Operation(key: key, caller: caller, isRead: isRead, minimumVersion: confirmed[key])
         if !isRead {
             // Update the data source before the cache, as the manual tells users to.
             isBeingWritten[key] = true
             let exists = isFilling || Int.random(in: 0..<3, using: &random) > 0
             rows[key] = (rows[key].version + 1, exists)
             operation.row = exists ? rows[key].version : nil
-            operation.floor = rows[key].version
+            operation.minimumVersion = rows[key].version
         }
         operations[lastOperation] = operation
         begin(lastOperation)
     }
 
-    private mutating func got(_ id: OperationID, _ row: Int?, isHit: Bool) {
+    private mutating func handleReadResponse(_ id: OperationID, _ row: Int?, isHit: Bool) {
         guard let operation = operations.removeValue(forKey: id) else { return }
-        if isHit { figures.hits += 1 } else { figures.loads += 1 }
-        if let row, row < operation.floor, !scenario.isStale {
+        if isHit { statistics.hits += 1 } else { statistics.loads += 1 }
+        if let row, row < operation.minimumVersion, !scenario.allowsStaleReads {
             problem =
-                "key \(operation.key): a read that began after version \(operation.floor) was written returned \(row), "
+                "key \(operation.key): a read that began after version \(operation.minimumVersion) was written returned \(row), "
                 + (isHit ? "held" : "loaded") + ", at \(now / 1_000_000) ms"
         }
     }
 
-    private mutating func written(_ id: OperationID, _ stamp: Stamp, by owner: Int, isApart: Bool) {
+    private mutating func handleWriteResponse(_ id: OperationID, _ stamp: Stamp, by owner: Int, isApart: Bool) {
         guard let operation = operations.removeValue(forKey: id) else { return }
         if operation.use != nil { return counted(operation, isApart: isApart) }
         trace?("\(now / 1_000_000) key \(operation.key) is written at \(stamp.clock)")
@@ -212,15 +213,15 @@ extension SimulatedReplicas {
         // A minority acknowledges writes until its lease ends. The merge may discard those values, but it must keep the removals.
         if isSplit, operation.row != nil, now - splitAt < Self.failureDetection { return }
         newest[operation.key] = max(newest[operation.key], stamp)
-        if !peers[owner].hasCrashed || scenario.ackedBy > 1 { promised[operation.key] = newest[operation.key] }
+        if !peers[owner].hasCrashed || scenario.ackedBy > 1 { durableStamps[operation.key] = newest[operation.key] }
         confirmedAt[operation.key] = now
-        if pause?.peer == owner { forgetIfOnly(owner, has: operation.key) }
-        confirmed[operation.key] = max(confirmed[operation.key], operation.floor)
+        if pause?.peer == owner { allowLossIfUnreplicated(owner, has: operation.key) }
+        confirmed[operation.key] = max(confirmed[operation.key], operation.minimumVersion)
     }
 
     /// Whether a live peer knows this stamp or a newer one for the key.
     func isKnown(_ key: Int, _ stamp: Stamp) -> Bool {
-        peers.indices.contains { peers[$0].isAlive && guardStamp($0, key) >= stamp }
+        peers.indices.contains { peers[$0].isAlive && latestKnownStamp($0, key) >= stamp }
     }
 
     // MARK: Owners
@@ -244,22 +245,22 @@ extension SimulatedReplicas {
 
     /// Reads a key for a caller, which counts as a use of its entry.
     func read(_ index: Int, _ key: Int) -> Int? {
-        let row = held(index, key, countsAsUse: true)?.row
+        let row = storedEntry(index, key, countsAsUse: true)?.row
         if row != nil { peers[index].recentReads.record(id(key)) }
         return row
     }
 
-    func holders(of key: Int, by placement: Placement) -> [PeerID] {
+    func replicas(of key: Int, by placement: Placement) -> [PeerID] {
         placement.peers(of: slot(key), copies: scenario.copies[cache(of: key)])
     }
 
     /// - Parameter orExpired: Whether to include an expired value that is still within its stale window.
-    func held(_ index: Int, _ key: Int, orExpired: Bool = false, countsAsUse: Bool = false) -> (stamp: Stamp, row: Int?)? {
+    func storedEntry(_ index: Int, _ key: Int, orExpired: Bool = false, countsAsUse: Bool = false) -> (stamp: Stamp, row: Int?)? {
         let store = peers[index].store, id = id(key)
-        let now = orExpired || ttl(of: key) == nil ? tick(index) : tick(index).later(by: Self.afterlife)
+        let now = orExpired || ttl(of: key) == nil ? tick(index) : tick(index).later(by: Self.staleWindowTicks)
         var found: (Stamp, Int?)?
         Array("\(key)".utf8).withUnsafeBytes { bytes in
-            guard let info = store.held(id, bytes.bytes) else { return }
+            guard let info = store.entryInfo(id, bytes.bytes) else { return }
             if info.isTombstone { return found = (info.stamp, nil) }
             if countsAsUse {
                 store.visit(id, bytes.bytes, now: now) { info, value in found = (info.stamp, value.withUnsafeBytes { Self.row($0) }) }
@@ -316,27 +317,27 @@ extension SimulatedReplicas {
         return (result, minted)
     }
 
-    func guardStamp(_ index: Int, _ key: Int) -> Stamp {
-        Array("\(key)".utf8).withUnsafeBytes { peers[index].store.guardStamp(id(key), $0.bytes) }
+    func latestKnownStamp(_ index: Int, _ key: Int) -> Stamp {
+        Array("\(key)".utf8).withUnsafeBytes { peers[index].store.latestKnownStamp(id(key), $0.bytes) }
     }
 
     private mutating func write(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ row: Int?, seen: Stamp?) {
-        var write = OwnerWrite(ackedBy: ackedBy(of: key), isCallerHere: caller == index, seen: seen)
+        var write = OwnerWrite(ackedBy: ackedBy(of: key), isCallerLocal: caller == index, expectedStamp: seen)
         guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(operation)) }
-        let side = peers[index].safety.progress.began()
-        defer { peers[index].safety.progress.ended(side) }
+        let side = peers[index].safety.progress.beginWrite()
+        defer { peers[index].safety.progress.endWrite(side) }
         let (result, stamp) = put(index, key, row, &write)
-        let others = holders(of: key, by: peers[index].placement).filter { $0 != peers[index].id }
+        let others = replicas(of: key, by: peers[index].placement).filter { $0 != peers[index].id }
         let step = write.next(after: result, others: others.count)
-        guard case .copy(let count, let isRequired) = step else {
-            return send(index, caller, step == .overtaken ? .overtaken(operation) : .notOwner(operation))
+        guard case .replicate(let count, let isRequired) = step else {
+            return send(index, caller, step == .conflict ? .overtaken(operation) : .notOwner(operation))
         }
-        peers[index].safety.progress.sends(side, slot: slot(key), to: others)
+        peers[index].safety.progress.willSend(side, slot: slot(key), to: others)
         guard count > 0 else {
             copy(index, key, stamp, row)
             return send(index, caller, .written(operation, stamp, isApart: hasFoundedOwnGroup(index)))
         }
-        unconfirmed[operation] = Unconfirmed(
+        unconfirmed[operation] = PendingWrite(
             caller: caller, stamp: stamp, leaseGeneration: peers[index].lease.generation, isRequired: isRequired,
             confirmations: WriteConfirmations(needed: count, replicas: others.count))
         for other in others.compactMap({ id in peers.firstIndex { $0.id == id } }) {
@@ -345,7 +346,7 @@ extension SimulatedReplicas {
     }
 
     mutating func copy(_ index: Int, _ key: Int, _ stamp: Stamp, _ row: Int?) {
-        for holder in holders(of: key, by: peers[index].placement) where holder != peers[index].id {
+        for holder in replicas(of: key, by: peers[index].placement) where holder != peers[index].id {
             if let other = peers.firstIndex(where: { $0.id == holder }) { send(index, other, .apply(key: key, stamp, row: row)) }
         }
     }
@@ -362,12 +363,12 @@ extension SimulatedReplicas {
     }
 
     private mutating func fetched(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ stamp: Stamp, _ row: Int?) {
-        guard peers[index].isAlive else { return unanswered(operation) }
+        guard peers[index].isAlive else { return handleLostRequest(operation) }
         let isKept = Array("\(key)".utf8).withUnsafeBytes {
             peers[index].store.wouldKeep(id(key), $0.bytes, stamp: stamp, version: 0, tags: tags(of: key))
         }
         if let row, isKept {
-            figures.warm += 1
+            statistics.warm += 1
             return send(index, caller, .got(operation, row: row, isHit: true))
         }
         step(index, .demand(SlotSet([slot(key)])))

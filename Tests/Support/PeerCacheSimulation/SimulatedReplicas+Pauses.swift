@@ -8,35 +8,39 @@ extension SimulatedReplicas {
     struct Pause {
         let peer: Int
         /// Whether the peer's state machine stops as well. Otherwise only its connections stall.
-        let isWhole: Bool
+        let stopsStateMachine: Bool
         let end: Int64
     }
 
     /// Messages sent within this many nanoseconds before a connection breaks may be lost.
-    private static let sentLately: Int64 = 200_000_000
+    private static let inFlightWindow: Int64 = 200_000_000
 
     mutating func pause(_ members: [Int]) {
         guard let peer = members.randomElement(using: &random) else { return }
-        figures.pauses += 1
+        statistics.pauses += 1
         side[peer] = 1
         trace?("\(now / 1_000_000) peer \(peer) stands still")
-        for key in confirmedAt.indices where now - confirmedAt[key] < Self.sentLately && isOwner(peer, key) {
-            for holder in holders(of: key, by: peers[peer].placement) { peers[peer].machine.markDirty(slot(key), at: holder) }
+        for key in confirmedAt.indices where now - confirmedAt[key] < Self.inFlightWindow && isOwner(peer, key) {
+            for holder in replicas(of: key, by: peers[peer].placement) { peers[peer].machine.markDirty(slot(key), at: holder) }
         }
-        for key in promised.indices where isOwner(peer, key) { forgetIfOnly(peer, has: key) }
+        for key in durableStamps.indices where isOwner(peer, key) { allowLossIfUnreplicated(peer, has: key) }
         now += Self.failureDetection
         pause = Pause(
-            peer: peer, isWhole: Bool.random(using: &random), end: now + Int64.random(in: 150_000_000..<1_500_000_000, using: &random))
+            peer: peer, stopsStateMachine: Bool.random(using: &random),
+            end: now + Int64.random(in: 150_000_000..<1_500_000_000, using: &random))
         let others = members.filter { $0 != peer }
         publish(placed: others, present: others)
     }
 
     /// With `ackedBy: 1`, an owner that is cut off loses a write that no replica has received. The journal must still replace the older
     /// value by a removal just below the write.
-    mutating func forgetIfOnly(_ owner: Int, has key: Int) {
-        guard scenario.ackedBy == 1, now - confirmedAt[key] < Self.sentLately, held(owner, key)?.stamp == promised[key] else { return }
-        let isCopied = peers.indices.contains { $0 != owner && peers[$0].isAlive && (held($0, key)?.stamp ?? .zero) >= promised[key] }
-        if !isCopied { promised[key] = promised[key].predecessor }
+    mutating func allowLossIfUnreplicated(_ owner: Int, has key: Int) {
+        guard scenario.ackedBy == 1, now - confirmedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
+        else { return }
+        let isCopied = peers.indices.contains {
+            $0 != owner && peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key]
+        }
+        if !isCopied { durableStamps[key] = durableStamps[key].predecessor }
     }
 
     mutating func resume(_ pause: Pause) {
@@ -45,10 +49,12 @@ extension SimulatedReplicas {
         trace?("\(now / 1_000_000) peer \(pause.peer) is back")
         self.pause = nil
         side[pause.peer] = 0
-        for key in promised.indices {
-            let holders = holders(of: key, by: table.placement).compactMap { id in peers.firstIndex { $0.id == id } }
-            let isHeld = holders.allSatisfy { index in held(index, key).map { $0.row != nil && $0.stamp >= promised[key] } ?? false }
-            heldWithout[key] = isHeld ? promised[key] : .zero
+        for key in durableStamps.indices {
+            let holders = replicas(of: key, by: table.placement).compactMap { id in peers.firstIndex { $0.id == id } }
+            let isHeld = holders.allSatisfy { index in
+                storedEntry(index, key).map { $0.row != nil && $0.stamp >= durableStamps[key] } ?? false
+            }
+            stampsAtResume[key] = isHeld ? durableStamps[key] : .zero
         }
         let members = table.placed + [pause.peer]
         publish(placed: members, present: members, digest: peers[pause.peer].placement.digest)
@@ -57,13 +63,13 @@ extension SimulatedReplicas {
     }
 
     /// Checks that a miss at an owner that has the complete slot does not reveal a lost write.
-    mutating func misses(_ index: Int, _ key: Int) {
-        if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == confirmed[key], promised[key] > .zero {
+    mutating func checkMiss(_ index: Int, _ key: Int) {
+        if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == confirmed[key], durableStamps[key] > .zero {
             problem = "key \(key): its owner \(index) lacks a write that two replicas acknowledged, at \(now / 1_000_000) ms"
         }
-        guard pause == nil, rows[key].exists, heldWithout[key] > .zero, heldWithout[key] == promised[key], isServing(index, key)
+        guard pause == nil, rows[key].exists, stampsAtResume[key] > .zero, stampsAtResume[key] == durableStamps[key], isServing(index, key)
         else { return }
         problem =
-            "key \(key): all replicas had \(promised[key]) during a peer's pause, but owner \(index) has no entry, at \(now / 1_000_000) ms"
+            "key \(key): all replicas had \(durableStamps[key]) during a peer's pause, but owner \(index) has no entry, at \(now / 1_000_000) ms"
     }
 }

@@ -16,7 +16,7 @@ extension SimulatedReplicas {
             try addPeer()
             let newcomer = peers.count - 1
             peers[newcomer].isSearching = Bool.random(using: &random)
-            (moving, figures.joins, figures.apart) = (moving + 1, figures.joins + 1, figures.apart + 1)
+            (moving, statistics.joins, statistics.apart) = (moving + 1, statistics.joins + 1, statistics.apart + 1)
             publish(placed: [newcomer], present: [newcomer], isApart: true)
             queue.push(.meet([newcomer]), at: now + duration)
         case .leave where table.placed.count > 3:
@@ -24,11 +24,11 @@ extension SimulatedReplicas {
             leave(victim)
         case .crash where table.placed.count > 3: crash(victim, table)
         case .pause:
-            figures.pauses += 1
+            statistics.pauses += 1
             stall = Stall(peer: victim, end: now + duration)
             lose(victim, for: duration)
         case .partition:
-            figures.splits += 1
+            statistics.splits += 1
             side[victim] = 1
             lose(victim, for: duration)
         default: break
@@ -62,8 +62,8 @@ extension SimulatedReplicas {
         for (number, count) in counts.enumerated().suffix(scenario.sessions) where count.sure > 0 {
             let key = scenario.keys + number
             guard count.logout != .unknown, now - count.changedAt > 100_000_000 else { continue }
-            for holder in holders(of: key, by: table.placement).compactMap(index(of:))
-            where (held(holder, key)?.row == nil) != (count.logout == .acknowledged) {
+            for holder in replicas(of: key, by: table.placement).compactMap(index(of:))
+            where (storedEntry(holder, key)?.row == nil) != (count.logout == .acknowledged) {
                 let text = count.logout == nil ? "is missing" : "is back after its logout"
                 problem = "session \(key) \(text) at peer \(holder), at \(now / 1_000_000) ms"
             }

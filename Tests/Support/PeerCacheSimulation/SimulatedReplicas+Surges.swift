@@ -9,7 +9,7 @@ extension SimulatedReplicas {
         } else if moving == 0 {
             for leaver in placed.shuffled(using: &random).prefix(max(0, min(count, placed.count - 2))) {
                 moving += 1
-                figures.surges += 1
+                statistics.surges += 1
                 queue.push(.leave(leaver), at: soon(400))
             }
         }
@@ -24,7 +24,7 @@ extension SimulatedReplicas {
             let group = Bool.random(using: &random) ? 1 : Int.random(in: 1...remaining, using: &random)
             remaining -= group
             moving += group
-            figures.surges += group
+            statistics.surges += group
             queue.push(.start(group), at: soon(400))
         }
     }
@@ -32,10 +32,10 @@ extension SimulatedReplicas {
     mutating func start(_ count: Int) throws {
         let group = Array(peers.count..<peers.count + count)
         for _ in group { try addPeer() }
-        figures.joins += count
+        statistics.joins += count
         if count == 1, Bool.random(using: &random) { return meet(group) }
         // Until the group meets the cluster, it owns all slots and has no entries.
-        figures.apart += count
+        statistics.apart += count
         publish(placed: group, present: group, isApart: true)
         queue.push(.meet(group), at: soon(800))
     }
@@ -49,7 +49,7 @@ extension SimulatedReplicas {
     mutating func leave(_ index: Int) {
         moving -= 1
         guard let table, peers[index].isAlive, table.placed.contains(index), table.placed.count > 1 else { return }
-        figures.leaves += 1
+        statistics.leaves += 1
         peers[index].leavesAt = now + 500_000_000
         publish(placed: table.placed.filter { $0 != index }, present: table.present)
     }

@@ -94,7 +94,7 @@ extension SimulatedReplicas {
             isBeingWritten[key] = false
             if isDone { confirmed[key] = max(confirmed[key], call.versions[key] ?? 0) }
         }
-        if isDone { figures.tagRemovals += 1 }
+        if isDone { statistics.tagRemovals += 1 }
     }
 
     /// Handles a tag removal request at a member.

@@ -6,7 +6,7 @@ internal import PeerCacheTestTools
 /// Simulates a cluster with primary-backup caches on virtual time. A history is a pure function of its scenario.
 ///
 /// The library's code makes the decisions: `ByteStore`, `ReplicaMachine`, `SlotExchange`, `OwnershipLease`, `SlotAccess`, `OwnerWrite`,
-/// `WriteConfirmations`, `CopyProgress`, `CallerOperation`, `CallerJournal`, `RemovalRounds` and `RecentReads`. The simulator takes the
+/// `WriteConfirmations`, `ReplicationProgress`, `CallerOperation`, `CallerJournal`, `RemovalRounds` and `RecentReads`. The simulator takes the
 /// place of the sockets, the timers and the failure detector.
 package struct SimulatedReplicas {
     package struct Scenario: Sendable {
@@ -20,7 +20,7 @@ package struct SimulatedReplicas {
         /// The interval between operations, in microseconds.
         package var operationsEvery: Range<Int64> = 500..<8_000
         /// Whether each membership change waits until the cluster has settled.
-        package var isGated = true
+        package var waitsUntilSettled = true
         package var crashes = false
         /// Whether the cluster is temporarily partitioned.
         package var splits = false
@@ -32,7 +32,7 @@ package struct SimulatedReplicas {
         /// change in such scenarios, because a new owner would not notice the loss either.
         package var silentLosses = 0
         /// The number of responses to takeover requests per 1,000 that are delayed by up to two seconds.
-        package var slowAnswers = 0
+        package var slowResponses = 0
         /// The interval between membership changes, in milliseconds.
         package var changesEvery = 500..<4_000
         /// Whether several peers join or leave at once. Some joining peers find each other before they find the cluster.
@@ -70,12 +70,12 @@ package struct SimulatedReplicas {
         package init(mixed seed: UInt64) {
             self.init(seed: seed)
             copies = [1 + Int(seed % 3)]
-            isGated = seed % 2 == 0
+            waitsUntilSettled = seed % 2 == 0
             crashes = seed % 5 == 0 && copies != [1]
             splits = seed % 7 == 3
             losses = seed % 11 < 4 ? 10 : 0
             silentLosses = seed % 13 == 5 && copies != [1] ? 20 : 0
-            slowAnswers = seed % 17 == 6 ? 100 : 0
+            slowResponses = seed % 17 == 6 ? 100 : 0
         }
 
         /// Creates a scenario in which caches have different replica counts and several peers join or leave at once.
@@ -85,10 +85,10 @@ package struct SimulatedReplicas {
             changesEvery = 50..<400
             peers = 3 + Int(seed % 13 / 3)
             copies = [[1, 2], [2, 3], [1, 3], [1, 2, 3]][Int(seed % 4)]
-            isGated = seed % 3 > 0
+            waitsUntilSettled = seed % 3 > 0
             crashes = seed % 5 == 0
             losses = seed % 7 == 3 ? 10 : 0
-            slowAnswers = seed % 11 == 6 ? 100 : 0
+            slowResponses = seed % 11 == 6 ? 100 : 0
         }
 
         /// Like ``init(mixed:)``, with counters.
@@ -138,17 +138,17 @@ package struct SimulatedReplicas {
         ///
         /// Scenarios without surges may lose more messages, and a replica that is notified of a loss during its owner's takeover drops its
         /// entries.
-        var keepsAll: Bool {
+        var requiresDurability: Bool {
             sessions == 0 && !splits && silentLosses == 0 && tags == 0 && !expires
-                && (surges || pauses || !isStale && (isGated || losses == 0))
+                && (surges || pauses || !allowsStaleReads && (waitsUntilSettled || losses == 0))
         }
         /// Whether the consistency guarantees allow a read to return a value older than the last acknowledged write.
-        var isStale: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
+        var allowsStaleReads: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
         /// Whether a takeover can wait for an unresponsive member for longer than a caller does.
-        var mayTimeOut: Bool { splits || pauses || slowAnswers > 0 || ackedBy > 1 || sessions > 0 }
+        var mayTimeOut: Bool { splits || pauses || slowResponses > 0 || ackedBy > 1 || sessions > 0 }
     }
 
-    package struct Figures: Sendable {
+    package struct Statistics: Sendable {
         package var hits = 0
         package var loads = 0
         /// Reads that were served by the source of a takeover.
@@ -209,7 +209,7 @@ package struct SimulatedReplicas {
         var hasCrashed = false
         /// The peers that never receive the messages that this peer had in flight when it crashed.
         var cutFrom: Set<Int> = []  // Never iterated, to keep runs deterministic.
-        var safety = Safety()
+        var safety = ReplicationTracking()
         var leavesAt: Int64?
     }
 
@@ -256,7 +256,7 @@ package struct SimulatedReplicas {
         case clock(OperationID)
     }
 
-    typealias Question = ReplicaMachine.Question
+    typealias Question = ReplicaMachine.Request
 
     enum Response {
         case bytes([UInt8]), disagrees, notHeld
@@ -278,22 +278,22 @@ package struct SimulatedReplicas {
         var isRead: Bool
         var row: Int?
         /// For a read, the latest version that was acknowledged when it started. For a write, the version that it writes.
-        var floor: Int
+        var minimumVersion: Int
         /// The kind of operation on a counter or session, or nil if the key has a data source.
         var use: SessionUse?
         /// Whether an update has sent its write.
         var isWriting = false
         var beganAt: Int64 = 0
-        var way = CallerOperation(.read(loads: true), timeout: 0, now: 0)
+        var callerState = CallerOperation(.read(loads: true), timeout: 0, now: 0)
         /// The digest of the placement under which the caller sent its last request.
-        var asked: UInt64 = 0
+        var requestPlacementDigest: UInt64 = 0
         var waitsFor: PeerID?
         var waitsUntil: Int64 = 0
     }
 
     let scenario: Scenario
     let secret: HashSecret
-    package internal(set) var figures = Figures()
+    package internal(set) var statistics = Statistics()
     /// The first failed check, or nil if there is none.
     package internal(set) var problem: String?
     package var trace: ((String) -> Void)?
@@ -319,9 +319,9 @@ package struct SimulatedReplicas {
     /// For each key, the highest stamp of an acknowledged write or removal that was not lost with all of its replicas.
     var newest: [Stamp]
     /// The stamps from ``newest`` that must not be lost.
-    var promised: [Stamp]
+    var durableStamps: [Stamp]
     /// The stamps that all replicas had when the cluster was last settled. A crash resets them.
-    var assured: [Stamp]
+    var replicatedStamps: [Stamp]
     /// Each peer's side of a partition. Peers on different sides cannot reach each other.
     var side: [Int] = []
     var isSplit = false
@@ -329,9 +329,9 @@ package struct SimulatedReplicas {
     var pause: Pause?
     var stall: Stall?
     /// The writes that are waiting for acknowledgements from replicas.
-    var unconfirmed: [OperationID: Unconfirmed] = [:]  // Never iterated, to keep runs deterministic.
+    var unconfirmed: [OperationID: PendingWrite] = [:]  // Never iterated, to keep runs deterministic.
     /// The stamps that all replicas in the remaining cluster had when a paused peer resumed.
-    var heldWithout: [Stamp]
+    var stampsAtResume: [Stamp]
     /// The time of each key's last acknowledged write.
     var confirmedAt: [Int64]
     var isBeingWritten: [Bool]
@@ -344,9 +344,9 @@ package struct SimulatedReplicas {
         rows = Array(repeating: (0, true), count: scenario.keys)
         confirmed = Array(repeating: 0, count: scenario.keys)
         newest = Array(repeating: .zero, count: scenario.keys)
-        promised = newest
-        assured = newest
-        heldWithout = newest
+        durableStamps = newest
+        replicatedStamps = newest
+        stampsAtResume = newest
         confirmedAt = Array(repeating: 0, count: scenario.keys)
         isBeingWritten = Array(repeating: false, count: scenario.keys)
         counts = Array(repeating: Count(), count: scenario.counters + scenario.sessions)
@@ -373,7 +373,7 @@ package struct SimulatedReplicas {
                 restUntil = now + 20_000_000_000
             }
         }
-        figures.evictions = peers.reduce(0) { $0 + $1.store.evictions(of: CacheIndex(0)) }
+        statistics.evictions = peers.reduce(0) { $0 + $1.store.evictions(of: CacheIndex(0)) }
         if problem == nil { checkEnd() }
     }
 }

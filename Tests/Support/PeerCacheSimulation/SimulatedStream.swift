@@ -34,7 +34,7 @@ final class SimulatedStream {
         /// When the sender's current timer is due. Events from older timers are ignored.
         var timerSetFor: Int64?
         /// The arrival time of data that has not been acknowledged yet. Lossless links account for acknowledgements lazily.
-        var owedAt: Int64?
+        var unacknowledgedSince: Int64?
     }
     let number: Int
     var ends: [End]

@@ -10,7 +10,7 @@ struct StreamSender {
         var sentAt: Int64 = 0
         var order = 0
         var isSent = false
-        var isHeld = false
+        var isSelectivelyAcknowledged = false
         var isLost = false
     }
     /// The retransmission timer. If `isProbe` is set, it sends a tail loss probe instead of collapsing the window.
@@ -58,7 +58,7 @@ struct StreamSender {
         return send(index, now)
     }
 
-    private var inFlight: Int { segments[..<sentCount].count { !$0.isHeld && !$0.isLost } }
+    private var inFlight: Int { segments[..<sentCount].count { !$0.isSelectivelyAcknowledged && !$0.isLost } }
 
     private mutating func send(_ index: Int, _ now: Int64) -> (number: Int, segment: Segment) {
         if index == sentCount {
@@ -79,7 +79,7 @@ struct StreamSender {
         guard sentCount > 0 else { return timer = nil }
         guard timer == nil else { return }
         let timeout = estimate.timeout(backoff: backoff)
-        let mayProbe = recoversUntil == nil && !hasProbed && !segments[..<sentCount].contains { $0.isHeld }
+        let mayProbe = recoversUntil == nil && !hasProbed && !segments[..<sentCount].contains { $0.isSelectivelyAcknowledged }
         guard mayProbe else { return timer = Timer(at: now + timeout, isProbe: false) }
         let wait = 2 * estimate.smoothed + (sentCount == 1 ? 200_000_000 : 8_000_000)
         timer = Timer(at: max(now, min(now + wait, segments[0].sentAt + timeout)), isProbe: true)
@@ -91,7 +91,7 @@ struct StreamSender {
         timer = nil
         if due.isProbe {
             hasProbed = true
-            let index = sentCount < segments.count ? sentCount : segments[..<sentCount].lastIndex { !$0.isHeld } ?? 0
+            let index = sentCount < segments.count ? sentCount : segments[..<sentCount].lastIndex { !$0.isSelectivelyAcknowledged } ?? 0
             let sent = send(index, now)
             timer = Timer(at: now + estimate.timeout(backoff: backoff), isProbe: false)
             return sent
@@ -101,7 +101,7 @@ struct StreamSender {
         recoversUntil = base + sentCount
         window = 1
         backoff += 1
-        for index in 0..<sentCount where !segments[index].isHeld { segments[index].isLost = true }
+        for index in 0..<sentCount where !segments[index].isSelectivelyAcknowledged { segments[index].isLost = true }
         return nil
     }
 
@@ -120,7 +120,7 @@ struct StreamSender {
         let wasInFlight = inFlight
         var latest = (order: 0, hasProgress: false), advanced = 0, sample: Int64?
         while base < number, let first = segments.first, first.isSent {
-            if !first.isHeld {
+            if !first.isSelectivelyAcknowledged {
                 latest = (max(latest.order, first.order), true)
                 sample = sample ?? now - first.sentAt
             }
@@ -130,8 +130,8 @@ struct StreamSender {
             sentCount -= 1
             advanced += 1
         }
-        for number in held where number >= base && number - base < sentCount && !segments[number - base].isHeld {
-            segments[number - base].isHeld = true
+        for number in held where number >= base && number - base < sentCount && !segments[number - base].isSelectivelyAcknowledged {
+            segments[number - base].isSelectivelyAcknowledged = true
             segments[number - base].isLost = false
             latest = (max(latest.order, segments[number - base].order), true)
             sample = sample ?? now - segments[number - base].sentAt
@@ -150,7 +150,8 @@ struct StreamSender {
             }
         }
         var hasLost = false
-        for index in 0..<sentCount where !segments[index].isHeld && !segments[index].isLost && segments[index].order < latest.order {
+        for index in 0..<sentCount
+        where !segments[index].isSelectivelyAcknowledged && !segments[index].isLost && segments[index].order < latest.order {
             segments[index].isLost = true
             hasLost = true
         }
@@ -168,26 +169,26 @@ struct StreamReceiver {
     /// The number of the next segment to deliver.
     private(set) var expected = 0
     /// Up to 256 segments that arrived out of order, sorted by number.
-    private var early: [(number: Int, payload: StreamPayload?)] = []
+    private var outOfOrder: [(number: Int, payload: StreamPayload?)] = []
     /// When a delayed acknowledgement is due, unless outgoing data carries it first.
     var acknowledgeAt: Int64?
 
     /// The numbers of the out-of-order segments, ascending.
-    var held: [Int] { early.map(\.number) }
+    var held: [Int] { outOfOrder.map(\.number) }
 
     /// - Returns: The payloads that can now be delivered, and whether to acknowledge immediately.
     mutating func receive(_ number: Int, _ payload: StreamPayload?) -> (ready: [StreamPayload], isUrgent: Bool) {
-        guard number >= expected, early.count < 256, !early.contains(where: { $0.number == number }) else { return ([], true) }
+        guard number >= expected, outOfOrder.count < 256, !outOfOrder.contains(where: { $0.number == number }) else { return ([], true) }
         guard number == expected else {
-            early.insert((number, payload), at: early.firstIndex { $0.number > number } ?? early.count)
+            outOfOrder.insert((number, payload), at: outOfOrder.firstIndex { $0.number > number } ?? outOfOrder.count)
             return ([], true)
         }
-        let hadGap = !early.isEmpty
+        let hadGap = !outOfOrder.isEmpty
         var ready: [StreamPayload] = []
         if let payload { ready.append(payload) }
         expected += 1
-        while let first = early.first, first.number == expected {
-            early.removeFirst()
+        while let first = outOfOrder.first, first.number == expected {
+            outOfOrder.removeFirst()
             if let payload = first.payload { ready.append(payload) }
             expected += 1
         }

@@ -8,7 +8,7 @@ import ServiceLifecycle
 import Testing
 
 /// The error that `eventually` throws when its condition does not become true in time.
-struct NotInTime: Error, CustomStringConvertible {
+struct ConditionTimeoutError: Error, CustomStringConvertible {
     let description: String
 }
 
@@ -25,7 +25,7 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
             try await Task.sleep(for: .milliseconds(5))
         }
     }
-    throw NotInTime(description: "Timed out after \(seconds) s waiting for: \(what)")
+    throw ConditionTimeoutError(description: "Timed out after \(seconds) s waiting for: \(what)")
 }
 
 /// Calls `withTestCluster` with the settings of `testConfiguration()`, so that the test can add peers that it runs itself.
@@ -40,7 +40,7 @@ func withCluster<Result: Sendable>(
 func testEventLoopGroup() -> any EventLoopGroup { CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup.singleton }
 
 /// Runs a peer until `body` ends, then shuts it down gracefully and waits for that.
-func gracefully(_ peer: CachePeer, _ body: () async throws -> Void) async throws {
+func withGracefulShutdown(_ peer: CachePeer, _ body: () async throws -> Void) async throws {
     let services = ServiceGroup(services: [peer], logger: testConfiguration().logger)
     try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { try await services.run() }
@@ -92,7 +92,7 @@ func expectError(
 }
 
 /// Runs one peer while `body` runs.
-func runAlone(_ configuration: CachePeerConfiguration, _ body: (CachePeer) async throws -> Void) async throws {
+func withRunningPeer(_ configuration: CachePeerConfiguration, _ body: (CachePeer) async throws -> Void) async throws {
     let peer = try CachePeer(configuration: configuration)
     try await withThrowingTaskGroup(of: Void.self) { group in
         defer { group.cancelAll() }

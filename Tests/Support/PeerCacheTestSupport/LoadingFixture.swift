@@ -9,27 +9,27 @@ import Testing
 
 /// A data source whose result the test controls.
 final class TestSource: Sendable {
-    enum Answer: Sendable {
+    enum Behavior: Sendable {
         case value(String?)
         case failure
         /// Loads hang until the test selects another result.
-        case silence
+        case hang
     }
-    struct Down: Error {}
+    struct Unavailable: Error {}
 
-    private let state = Lock<(answer: Answer, loads: Int)>((.value(nil), 0))
+    private let state = Lock<(answer: Behavior, loads: Int)>((.value(nil), 0))
 
     var loads: Int { state.withLock { $0.loads } }
 
-    func answers(_ answer: Answer) { state.withLock { $0.answer = answer } }
+    func answers(_ answer: Behavior) { state.withLock { $0.answer = answer } }
 
     func load() async throws -> String? {
         state.withLock { $0.loads += 1 }
         while true {
             switch state.withLock({ $0.answer }) {
             case .value(let value): return value
-            case .failure: throw Down()
-            case .silence: try await ClusterClock.sleep(for: .milliseconds(5))
+            case .failure: throw Unavailable()
+            case .hang: try await ClusterClock.sleep(for: .milliseconds(5))
             }
         }
     }
@@ -75,13 +75,13 @@ struct LoadingFixture: Sendable {
     }
 
     /// Stores `value` directly on every peer, as if it had been written `seconds` ago.
-    func hold(_ value: String, _ key: Int = 1, since seconds: UInt64) {
+    func storeOnAllPeers(_ value: String, _ key: Int = 1, secondsAgo seconds: UInt64) {
         let clock = (peers[0].cluster.clock.reading() >> 16 - seconds * 1000) << 16
         for cache in caches {
-            let key = cache.core.key(key.keyBytes), ttl = cache.core.options.ttl
+            let key = cache.untyped.key(key.keyBytes), ttl = cache.untyped.options.ttl
             _ = key.withView { key in
                 ByteBuffer(string: value).withUnsafeReadableBytes {
-                    cache.core.apply(.value($0, ttl: ttl, .explicit), to: key, stamp: Stamp(clock: clock, origin: 1))
+                    cache.untyped.apply(.value($0, ttl: ttl, .explicit), to: key, stamp: Stamp(clock: clock, origin: 1))
                 }
             }
         }

@@ -1,10 +1,10 @@
 import Foundation
 import WireSamples
 
-/// A TCP client that sends raw bytes to a loopback port and reads until the server closes the connection. Its calls block, so ``ask(_:_:)``
+/// A TCP client that sends raw bytes to a loopback port and reads until the server closes the connection. Its calls block, so ``roundTrip(_:_:)``
 /// runs them on a separate thread.
 final class RawRequest {
-    struct Failed: Error { let call: String, errno: CInt }
+    struct SyscallError: Error { let call: String, errno: CInt }
     private let descriptor: CInt
 
     init(port: Int) throws {
@@ -19,7 +19,7 @@ final class RawRequest {
         let result = withUnsafePointer(to: &address) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { connect(descriptor, $0, size) }
         }
-        guard result == 0 else { throw Failed(call: "connect", errno: errno) }
+        guard result == 0 else { throw SyscallError(call: "connect", errno: errno) }
     }
 
     deinit { close(descriptor) }
@@ -40,7 +40,7 @@ final class RawRequest {
         while true {
             let count = recv(descriptor, &buffer, buffer.count, 0)
             if count < 0, errno == ECONNRESET { break }
-            guard count >= 0 else { throw Failed(call: "recv", errno: errno) }
+            guard count >= 0 else { throw SyscallError(call: "recv", errno: errno) }
             if count == 0 { break }
             all += buffer[..<count]
         }
@@ -53,7 +53,7 @@ final class RawRequest {
         }
     }
 
-    static func ask(_ port: Int, _ text: String) async throws -> String {
+    static func roundTrip(_ port: Int, _ text: String) async throws -> String {
         try await blocking {
             let connection = try RawRequest(port: port)
             connection.send(text)
@@ -62,6 +62,6 @@ final class RawRequest {
     }
 
     static func get(_ port: Int, _ path: String, headers: String = "") async throws -> String {
-        try await ask(port, "GET \(path) HTTP/1.1\r\nHost: 127.0.0.1:\(port)\r\n\(headers)\r\n")
+        try await roundTrip(port, "GET \(path) HTTP/1.1\r\nHost: 127.0.0.1:\(port)\r\n\(headers)\r\n")
     }
 }

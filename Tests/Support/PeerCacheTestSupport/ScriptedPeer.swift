@@ -12,7 +12,7 @@ final class ScriptedPeer: Sendable {
     /// Returns the status to respond with, or nil to send no response.
     typealias Script = @Sendable (RequestKind) -> ResponseStatus?
     /// Handles a request that needs more than a status in its response. Returns false to leave the request to the script.
-    typealias Answer = @Sendable (WireRequest, PeerConnection) -> Bool
+    typealias Responder = @Sendable (WireRequest, PeerConnection) -> Bool
 
     let id: PeerID
     private let transport: PeerTransport
@@ -21,7 +21,7 @@ final class ScriptedPeer: Sendable {
 
     private init(
         id: PeerID, seed: PeerAddress, weight: UInt16, group: any EventLoopGroup, script: @escaping Script,
-        answer: @escaping Answer
+        answer: @escaping Responder
     ) throws {
         self.id = id
         let configuration = testConfiguration()
@@ -41,7 +41,7 @@ final class ScriptedPeer: Sendable {
     /// Its ID sorts before all others, so its connection is the one that is kept when `peer` dials back.
     static func join(
         _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
-        answer: @escaping Answer = { _, _ in false },
+        answer: @escaping Responder = { _, _ in false },
         _ body: (ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
         let address = try #require(peer.address.flatMap { PeerAddress($0) })
@@ -79,9 +79,9 @@ final class ScriptedPeer: Sendable {
         let renewals = Lock(0)
         let kinds = Lock<[RequestKind]>([])
         let script: Script
-        let answer: Answer
+        let answer: Responder
 
-        init(script: @escaping Script, answer: @escaping Answer) {
+        init(script: @escaping Script, answer: @escaping Responder) {
             self.script = script
             self.answer = answer
         }

@@ -24,7 +24,7 @@ package enum OwnedMessage: Hashable, Sendable {
         case .unknownRequest(let id): self = .unknownRequest(id: id)
         case .response(let response): self = .response(OwnedResponse(response))
         case .chunk(let id, let isResponse, let bytes): self = .chunk(id: id, isResponse: isResponse, bytes: Array(bytes))
-        case .taken(let chunks): self = .taken(chunks: chunks)
+        case .chunksAcknowledged(let chunks): self = .taken(chunks: chunks)
         case .cancel(let id): self = .cancel(id: id)
         case .goodbye(let goodbye): self = .goodbye(goodbye)
         }
@@ -162,7 +162,7 @@ package struct OwnedResponse: Hashable, Sendable {
         placement = wire.placement
         lease = wire.lease
         near = wire.near
-        copiedThrough = wire.copiedThrough
+        copiedThrough = wire.replicatedThrough
         miss = wire.miss
         tags = Array(wire.tags)
     }
@@ -179,7 +179,7 @@ package struct OwnedResponse: Hashable, Sendable {
                 wire.placement = placement
                 wire.lease = lease
                 wire.near = near
-                wire.copiedThrough = copiedThrough
+                wire.replicatedThrough = copiedThrough
                 wire.miss = miss
                 tags.withUnsafeBytes { tags in
                     wire.tags = tags

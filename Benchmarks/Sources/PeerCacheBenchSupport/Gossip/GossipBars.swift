@@ -13,7 +13,7 @@ public enum GossipBars {
         for table in options.tables {
             switch table {
             case .silent: cells += SilentFailures(options: options).cells()
-            case .crash: cells += CrashEvidence(options: options).cells()
+            case .crash: cells += CrashScenarios(options: options).cells()
             case .other: cells += OtherScenarios(options: options).cells()
             case .random: cells += randomCells(options)
             }

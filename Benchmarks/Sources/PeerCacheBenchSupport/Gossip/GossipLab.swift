@@ -13,9 +13,9 @@ final class GossipLab {
     private var known: [Int64] = []
     private var isKnown: Set<Int> = []  // Each element is observer × 2^20 + subject. It is never iterated.
 
-    init(_ size: Int, lossPercent: UInt32, carriage: Carriage = .streams, _ configuration: GossipConfiguration, seed: UInt64) {
+    init(_ size: Int, lossPercent: UInt32, carriage: GossipTransport = .streams, _ configuration: GossipConfiguration, seed: UInt64) {
         var scenario = Scenario(peers: size)
-        scenario.carriage = carriage
+        scenario.transport = carriage
         scenario.quality = LinkQuality(lossPercent: lossPercent)
         scenario.configuration = configuration
         scenario.startSpread = Int64(size) * 10_000_000
@@ -26,7 +26,7 @@ final class GossipLab {
         cluster.onEvent = { [weak self] observer, event in self?.note(event, by: observer) }
         cluster.start()
         cluster.advance(by: scenario.startSpread + Self.second)
-        settle()
+        waitForConvergence()
         // Run until joining has finished and the gossip queues have drained.
         cluster.advance(by: 30 * Self.second)
     }
@@ -41,7 +41,7 @@ final class GossipLab {
     }
 
     /// Runs until all membership views agree. Returns false if they still differ after two minutes.
-    @discardableResult func settle() -> Bool {
+    @discardableResult func waitForConvergence() -> Bool {
         cluster.advance(upTo: 120 * Self.second, step: 200_000_000) { $0.agrees } != nil
     }
 
@@ -52,7 +52,7 @@ final class GossipLab {
 
     /// Fails the processes on `seats` and returns the time that each unpaused survivor took to detect each failure. A failure that is not
     /// detected in time counts as `limit`.
-    func lose(_ seats: [Int], silently: Bool, limit: Int64 = 60_000_000_000) -> [Int64] {
+    func failAndMeasureDetection(_ seats: [Int], silently: Bool, limit: Int64 = 60_000_000_000) -> [Int64] {
         lostAt.removeAll()
         known.removeAll()
         isKnown.removeAll()
@@ -68,21 +68,21 @@ final class GossipLab {
     }
 
     /// Starts new processes on the seats and runs until all peers know about them.
-    func refill(_ seats: [Int]) {
+    func restart(_ seats: [Int]) {
         for seat in seats { cluster.apply(.start(seat)) }
         cluster.advance(by: Self.second)
-        settle()
+        waitForConvergence()
         pause(2 * Self.second...6 * Self.second)
     }
 
     /// Runs without failures. Returns the message bytes and wire bytes per peer and second, and the number of false positives.
     func quiet(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
-        let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.wrongVerdicts.count
+        let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.falsePositives.count
         cluster.advance(by: seconds * Self.second)
         let share = Double(size) * Double(seconds)
         return (
             Double(cluster.counts.messageBytes - bytes) / share, Double(cluster.wireBytes - wire) / share,
-            cluster.wrongVerdicts.count - wrong
+            cluster.falsePositives.count - wrong
         )
     }
 

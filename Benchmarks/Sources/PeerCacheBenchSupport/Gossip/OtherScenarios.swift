@@ -29,13 +29,13 @@ struct OtherScenarios {
         let lab = lab(size), rounds = max(2, min(30, options.crashes / 10))
         var wrong = 0, back = 0.0
         for _ in 0..<rounds {
-            let seat = lab.anySeat(), before = lab.cluster.wrongVerdicts.count
+            let seat = lab.anySeat(), before = lab.cluster.falsePositives.count
             let paused = lab.cluster.process(on: seat)
             lab.cluster.apply(.pause(seat, for: length * second))
             lab.cluster.advance(by: length * second)
             back = max(back, lab.secondsToAgree(limit: 60 * second) ?? 60)
             lab.cluster.advance(by: 35 * second)
-            wrong += lab.cluster.wrongVerdicts[before...].count { length == 2 || $0.subject != paused }
+            wrong += lab.cluster.falsePositives[before...].count { length == 2 || $0.subject != paused }
         }
         let name = "other.\(size).paused-\(length)s", basis = "\(rounds) pauses"
         return [
@@ -58,7 +58,7 @@ struct OtherScenarios {
     private func rollingRestart() -> [GossipFigure] {
         let lab = lab(16), cluster = lab.cluster
         var seen = 0.0, ghosts = 0, replaced: [Int] = []
-        let before = cluster.wrongVerdicts.count
+        let before = cluster.falsePositives.count
         for seat in 0..<16 {
             if let old = cluster.process(on: seat) { replaced.append(old) }
             switch seat % 3 {
@@ -82,7 +82,7 @@ struct OtherScenarios {
         cluster.advance(by: 30 * second)
         for number in replaced where cluster.holders(of: number) > 0 { ghosts += 1 }
         cluster.checkTables()
-        let wrong = cluster.wrongVerdicts.count - before, merges = cluster.violations.count
+        let wrong = cluster.falsePositives.count - before, merges = cluster.violations.count
         return [
             GossipFigure("other.16.rolling.seen", seen, "s", bar: 1, basis: "6 restarts at the same address"),
             GossipFigure("other.16.rolling.wrong", Double(wrong), "verdicts", bar: 0, basis: "16 restarts"),
@@ -116,7 +116,7 @@ struct OtherScenarios {
             }
             slowest = max(slowest, Double(took ?? 20 * second) / 1e9)
             cluster.advance(by: 5 * second)
-            lab.refill([seat])
+            lab.restart([seat])
         }
         let suspicions = Double(cluster.counts.suspected - suspected)
         return [

@@ -6,24 +6,24 @@ internal import SharedSimulation
 struct SilentFailures {
     let options: GossipOptions
 
-    private struct Bar {
+    private struct Target {
         var size: Int
         var loss: UInt32
         var p50: Double, p99: Double, wrong: Double, bytes: Double, wire: Double
     }
     private static let bars = [
-        Bar(size: 3, loss: 0, p50: 5.2, p99: 7, wrong: 0, bytes: 220, wire: 420),
-        Bar(size: 3, loss: 5, p50: 5.2, p99: 7, wrong: 0, bytes: 250, wire: 520),
-        Bar(size: 3, loss: 30, p50: 5.3, p99: 8, wrong: 0.1, bytes: 800, wire: 2_900),
-        Bar(size: 16, loss: 0, p50: 6, p99: 10, wrong: 0, bytes: 220, wire: 420),
-        Bar(size: 16, loss: 5, p50: 6.1, p99: 9.7, wrong: 0, bytes: 250, wire: 520),
-        Bar(size: 16, loss: 30, p50: 6.2, p99: 10.5, wrong: 0.1, bytes: 1_100, wire: 3_000),
-        Bar(size: 128, loss: 0, p50: 9.2, p99: 16, wrong: 0, bytes: 220, wire: 420),
-        Bar(size: 128, loss: 5, p50: 9.2, p99: 16, wrong: 0, bytes: 250, wire: 520),
-        Bar(size: 128, loss: 30, p50: 9.2, p99: 16, wrong: 1, bytes: 1_000, wire: 2_400),
-        Bar(size: 1000, loss: 0, p50: 12, p99: 16.5, wrong: 0, bytes: 220, wire: 420),
-        Bar(size: 1000, loss: 5, p50: 12, p99: 16.5, wrong: 0, bytes: 250, wire: 520),
-        Bar(size: 1000, loss: 30, p50: 12, p99: 16.5, wrong: 5, bytes: 1_300, wire: 2_800),
+        Target(size: 3, loss: 0, p50: 5.2, p99: 7, wrong: 0, bytes: 220, wire: 420),
+        Target(size: 3, loss: 5, p50: 5.2, p99: 7, wrong: 0, bytes: 250, wire: 520),
+        Target(size: 3, loss: 30, p50: 5.3, p99: 8, wrong: 0.1, bytes: 800, wire: 2_900),
+        Target(size: 16, loss: 0, p50: 6, p99: 10, wrong: 0, bytes: 220, wire: 420),
+        Target(size: 16, loss: 5, p50: 6.1, p99: 9.7, wrong: 0, bytes: 250, wire: 520),
+        Target(size: 16, loss: 30, p50: 6.2, p99: 10.5, wrong: 0.1, bytes: 1_100, wire: 3_000),
+        Target(size: 128, loss: 0, p50: 9.2, p99: 16, wrong: 0, bytes: 220, wire: 420),
+        Target(size: 128, loss: 5, p50: 9.2, p99: 16, wrong: 0, bytes: 250, wire: 520),
+        Target(size: 128, loss: 30, p50: 9.2, p99: 16, wrong: 1, bytes: 1_000, wire: 2_400),
+        Target(size: 1000, loss: 0, p50: 12, p99: 16.5, wrong: 0, bytes: 220, wire: 420),
+        Target(size: 1000, loss: 5, p50: 12, p99: 16.5, wrong: 0, bytes: 250, wire: 520),
+        Target(size: 1000, loss: 30, p50: 12, p99: 16.5, wrong: 5, bytes: 1_300, wire: 2_800),
     ]
     private static let fastBars: [Int: (p50: Double, p99: Double)] = [3: (2.9, 4), 16: (3.3, 6), 128: (5, 8.5)]
 
@@ -32,15 +32,15 @@ struct SilentFailures {
     }
 
     /// The measurements of one run.
-    private struct Seen {
+    private struct RunResult {
         var p50: Double, p99: Double, wrongPerHour: Double, bytes: Double, wire: Double
         var crashes: Int
         var seconds: Int64
     }
 
-    private func figures(_ bar: Bar) -> [GossipFigure] {
+    private func figures(_ bar: Target) -> [GossipFigure] {
         let name = "silent.\(bar.size).\(bar.loss)%"
-        let ours = run(bar, .p, .streams)
+        let ours = run(bar, .standard, .streams)
         var figures = figures("\(name).p.streams", ours, bar, hasWire: true)
         guard options.compares else { return figures }
         var onMessages = bar
@@ -48,16 +48,16 @@ struct SilentFailures {
             let (wrong, bytes) = bar.size == 3 ? (0.2, 550.0) : bar.size == 16 ? (0.5, 1_250) : (5, 7_500)
             (onMessages.wrong, onMessages.bytes) = (wrong, bytes)
         }
-        figures += self.figures("\(name).p.messages", run(bar, .p, .messages), onMessages, hasWire: false)
+        figures += self.figures("\(name).p.messages", run(bar, .standard, .messages), onMessages, hasWire: false)
         if let fast = Self.fastBars[bar.size], bar.loss < 30 {
             var other = bar
             (other.p50, other.p99, other.bytes) = (fast.p50, fast.p99, bar.loss == 0 ? 430 : .infinity)
-            figures += self.figures("\(name).f.streams", run(bar, .f, .streams), other, hasWire: false)
+            figures += self.figures("\(name).f.streams", run(bar, .fast, .streams), other, hasWire: false)
         }
         return figures
     }
 
-    private func run(_ bar: Bar, _ profile: GossipProfile, _ carriage: Carriage) -> Seen {
+    private func run(_ bar: Target, _ profile: GossipProfile, _ carriage: GossipTransport) -> RunResult {
         let lab = GossipLab(bar.size, lossPercent: bar.loss, carriage: carriage, GossipConfiguration(profile: profile), seed: options.seed)
         let crashes = max(2, bar.size >= 1000 ? options.crashes / 10 : options.crashes)
         let hours = (bar.size <= 16 ? 100 : bar.size <= 128 ? 10 : 1) * options.hoursScale
@@ -66,16 +66,16 @@ struct SilentFailures {
         var times: [Int64] = []
         for _ in 0..<crashes {
             let seat = lab.anySeat()
-            times += lab.lose([seat], silently: true)
-            lab.refill([seat])
+            times += lab.failAndMeasureDetection([seat], silently: true)
+            lab.restart([seat])
         }
-        return Seen(
+        return RunResult(
             p50: times.seconds(atPercent: 50), p99: times.seconds(atPercent: 99),
             wrongPerHour: Double(traffic.wrong) * 3600 / Double(seconds), bytes: traffic.bytes, wire: traffic.wire, crashes: crashes,
             seconds: seconds)
     }
 
-    private func figures(_ name: String, _ seen: Seen, _ bar: Bar, hasWire: Bool) -> [GossipFigure] {
+    private func figures(_ name: String, _ seen: RunResult, _ bar: Target, hasWire: Bool) -> [GossipFigure] {
         let crashes = "\(seen.crashes) crashes", time = "\(seen.seconds) s"
         var figures = [
             GossipFigure("\(name).detect.p50", seen.p50, "s", bar: bar.p50, basis: crashes),

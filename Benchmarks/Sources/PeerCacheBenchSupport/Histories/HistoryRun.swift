@@ -70,7 +70,7 @@ public struct HistoryRun: Sendable {
             var simulation = try SimulatedReplicas(replicaMutant?.scenario(seed: seed) ?? scenario)
             simulation.trace = trace
             try simulation.run()
-            let figures = simulation.figures
+            let figures = simulation.statistics
             (problem, hash) = (simulation.problem, simulation.hash)
             counters = [
                 ("fast hits", figures.hits), ("fast loads", figures.loads), ("forwarded reads", figures.warm),
@@ -91,6 +91,6 @@ public struct HistoryRun: Sendable {
         simulation.trace = trace
         try simulation.run()
         (problem, hash) = (simulation.problem, simulation.hash)
-        counters = QuorumFigures.all.map { ($0.name, simulation.figures[keyPath: $0.counter]) }
+        counters = QuorumStatistics.all.map { ($0.name, simulation.statistics[keyPath: $0.counter]) }
     }
 }

@@ -28,7 +28,7 @@ public struct ReplicaRun: Sendable {
     public init(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(mixed: seed))
         try simulation.run()
-        let figures = simulation.figures
+        let figures = simulation.statistics
         self.seed = seed
         problem = simulation.problem
         (hits, loads, warmHits) = (figures.hits, figures.loads, figures.warm)

@@ -44,7 +44,7 @@ struct CopiesCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        Machine.write(peers: noPeers ? [:] : PeerProgram.versions, asJSON: json)
+        Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         let redis = try noPeers ? nil : RedisRun(keys: keys, valueBytes: valueBytes)
         defer { redis?.stop() }
         let waiting = try redis.map { _ in try RedisWait(keys: keys, valueBytes: valueBytes) }
@@ -60,7 +60,7 @@ struct CopiesCommand: AsyncParsableCommand {
                     for variant in CopiesVariant.all {
                         var theirs = try [redis?.result(.set, callers: callers, seconds: seconds)].compactMap { $0 }
                         if variant.ackedBy > 1, let waited = try await waiting?.run(clients: callers, seconds: seconds) {
-                            theirs.append(RivalResult(name: "redis SET and WAIT 1", load: waited))
+                            theirs.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
                         }
                         let load = RpcLoad(
                             cache: variant.cache(of: cluster.own), keys: cluster.keys, eventLoops: cluster.eventLoops, value: value,

@@ -55,7 +55,7 @@ struct EncryptionCommand: AsyncParsableCommand {
                     guard let ours = results[0], let theirs = results[1] else { continue }
                     measurements.add(
                         "encryption.\(operation).\(callers).\(bytes)", ours,
-                        against: [RivalResult(name: "without encryption", load: theirs)])
+                        against: [BaselineResult(name: "without encryption", load: theirs)])
                 }
             }
         }

@@ -60,18 +60,18 @@ struct EverywhereCommand: AsyncParsableCommand {
         }
     }
 
-    private final class Held: Sendable { let value = Settings() }
+    private final class SettingsBox: Sendable { let value = Settings() }
 
     private func readField(of member: EverywhereMember, into measurements: inout Measurements) {
-        let settings = member.settings, mutex = Mutex(Held())
+        let settings = member.settings, mutex = Mutex(SettingsBox())
         let pointer = Atomic(Unmanaged.passRetained(mutex.withLock { $0 }).toOpaque())
         let field = nanoseconds { settings.value.showsPrices }
         let locked = nanoseconds { mutex.withLock { $0.value.showsPrices } }
         let bare = nanoseconds {
-            let box = Unmanaged<Held>.fromOpaque(pointer.load(ordering: .acquiring)).takeUnretainedValue()
+            let box = Unmanaged<SettingsBox>.fromOpaque(pointer.load(ordering: .acquiring)).takeUnretainedValue()
             return box.value.showsPrices
         }
-        Unmanaged<Held>.fromOpaque(pointer.load(ordering: .acquiring)).release()
+        Unmanaged<SettingsBox>.fromOpaque(pointer.load(ordering: .acquiring)).release()
         measurements.add("everywhere.field", field, "ns", peer: ("Mutex", locked))
         measurements.add("everywhere.field", field, "ns", peer: ("atomic pointer", bare))
     }

@@ -33,7 +33,7 @@ struct ExpiryCommand: AsyncParsableCommand {
 
     func run() async throws {
         Machine.write(asJSON: json)
-        var measurements = Measurements(), quiet = Quiet()
+        var measurements = Measurements(), quiet = InterferenceMonitor()
         let length = min(1 << 22, (entries * 4).nextPowerOfTwo)
         let workload = try Workload(keyCount: entries, threads: threads, skew: 0.99, length: max(length, 1 << 16), seed: 1)
         let keys = workload.threads.map { _ in KeyBytes(count: entries) }
@@ -54,14 +54,14 @@ struct ExpiryCommand: AsyncParsableCommand {
         Report.write(measurements, asJSON: json)
     }
 
-    private struct Seen {
+    private struct RoundResult {
         var before: LatencyRecorder
         var due: LatencyRecorder
         /// The time from the last expiry until all entries had been removed.
         var seconds: Double
     }
 
-    private func round(_ policy: StoreSubject.Policy, _ workload: Workload, _ keys: [KeyBytes]) async throws -> Seen {
+    private func round(_ policy: StoreSubject.Policy, _ workload: Workload, _ keys: [KeyBytes]) async throws -> RoundResult {
         let store = try StoreSubject(limit: max(64 << 20, entries * (Workload.keyBytes + valueBytes + 400)), policy: policy)
         let firstDue = Clock.milliseconds + UInt64(fillSeconds + 3) * 1000
         let value = Workload.value(bytes: valueBytes)
@@ -74,7 +74,7 @@ struct ExpiryCommand: AsyncParsableCommand {
             throw ValidationError("filling took too long; increase --fill-seconds")
         }
 
-        let isOver = StopSign(), upkeep = UpkeepThread(store, dropsMax: dropsMax, isOver: isOver)
+        let isOver = StopFlag(), upkeep = MaintenanceThread(store, dropsMax: dropsMax, isOver: isOver)
         defer { isOver.set() }
         try await Task.sleep(for: .milliseconds(firstDue - Clock.milliseconds - 2000))
         let before = await read(store, workload, keys, seconds: 1.8)
@@ -83,7 +83,7 @@ struct ExpiryCommand: AsyncParsableCommand {
         let due = await read(store, workload, keys, seconds: 4)
         for _ in 0..<2000 where upkeep.emptyAt == nil { try await Task.sleep(for: .milliseconds(10)) }
         let seconds = upkeep.emptyAt.map { (Double($0) - Double(firstDue + 1000)) / 1000 }
-        return Seen(before: before, due: due, seconds: seconds ?? 24)
+        return RoundResult(before: before, due: due, seconds: seconds ?? 24)
     }
 
     private func read(_ store: StoreSubject, _ workload: Workload, _ keys: [KeyBytes], seconds: Double) async -> LatencyRecorder {

@@ -15,13 +15,13 @@ final class LatencyRecorder: @unchecked Sendable {
 }
 
 /// A background thread that removes expired entries ten times per second and records when the store becomes empty.
-final class UpkeepThread: Sendable {
+final class MaintenanceThread: Sendable {
     private let empty = Mutex<UInt64?>(nil)
 
     /// The time at which the store became empty, in milliseconds since 1970, or nil if it is not empty yet.
     var emptyAt: UInt64? { empty.withLock { $0 } }
 
-    init(_ store: StoreSubject, dropsMax: Int, isOver: StopSign) {
+    init(_ store: StoreSubject, dropsMax: Int, isOver: StopFlag) {
         Thread.detachNewThread { [self] in
             while !isOver.isSet {
                 _ = store.expire(entriesMax: dropsMax, milliseconds: Clock.milliseconds)

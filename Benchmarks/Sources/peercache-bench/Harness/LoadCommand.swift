@@ -24,7 +24,7 @@ struct LoadCommand: AsyncParsableCommand {
     @OptionGroup var options: HarnessOptions
 
     /// The time to wait for the cluster's first response.
-    private static let patienceSeconds = 10
+    private static let connectTimeoutSeconds = 10
 
     func validate() throws {
         guard !target.isEmpty else { throw ValidationError("--target is missing: give the address of a peer as host:port") }
@@ -47,7 +47,7 @@ struct LoadCommand: AsyncParsableCommand {
         let running = Task { try await observer.peer.run() }
         let outcome: Result<Void, any Error>
         do {
-            try await reach(observer)
+            try await waitForCluster(observer)
             outcome = .success(try await measure(observer))
         } catch { outcome = .failure(error) }
         running.cancel()
@@ -55,14 +55,14 @@ struct LoadCommand: AsyncParsableCommand {
         try outcome.get()
     }
 
-    private func reach(_ observer: BenchPeer) async throws {
+    private func waitForCluster(_ observer: BenchPeer) async throws {
         do {
-            try await waitUntil("", seconds: Self.patienceSeconds) {
+            try await waitUntil("", seconds: Self.connectTimeoutSeconds) {
                 observer.peer.readiness.isReady && observer.peer.snapshot().memberCount > 0
             }
         } catch is ValidationError {
             throw ValidationError(
-                "no peer of cluster \"\(cluster)\" responded at \(target.joined(separator: ", ")) within \(Self.patienceSeconds) s: "
+                "no peer of cluster \"\(cluster)\" responded at \(target.joined(separator: ", ")) within \(Self.connectTimeoutSeconds) s: "
                     + "check the address, --cluster and the secret")
         }
         try await Task.sleep(for: .seconds(1))  // Allow time to discover all peers.

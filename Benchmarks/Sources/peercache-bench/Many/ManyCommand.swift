@@ -31,7 +31,7 @@ struct ManyCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        Machine.write(peers: noPeers ? [:] : PeerProgram.versions, asJSON: json)
+        Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         let redis = try noPeers ? nil : RedisRun(keys: keys, valueBytes: valueBytes)
         defer { redis?.stop() }
         let cluster = try RpcCluster(loops: 1)
@@ -60,7 +60,7 @@ struct ManyCommand: AsyncParsableCommand {
         _ size: Int, _ callers: Int, _ round: Int, _ load: RpcLoad, _ redis: RedisRun?, into measurements: inout Measurements
     ) async throws {
         let command = ["MGET"] + Array(repeating: RedisRun.randomKey, count: size)
-        let theirs = try redis.map { RivalResult(name: "redis MGET", load: try $0.run(command, clients: callers, seconds: seconds)) }
+        let theirs = try redis.map { BaselineResult(name: "redis MGET", load: try $0.run(command, clients: callers, seconds: seconds)) }
         let cache = load.cache
         let ours = try await load.repeated(callers: callers, round: round) { keys in
             guard try await cache.getMany(keys.next(size)).count == size else { throw ValidationError("preloaded keys were not found") }

@@ -25,8 +25,8 @@ struct MembersCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        Machine.write(peers: noPeers ? [:] : PeerProgram.versions, asJSON: json)
-        let other = PeerProgram.folder + "/memberlist-peer"
+        Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
+        let other = BaselineProgram.folder + "/memberlist-peer"
         let hasOther = !noPeers && FileManager.default.fileExists(atPath: other)
         if !noPeers, !hasOther { Report.progress("memberlist is not built; skipping the comparison. Run Benchmarks/Peers/build.") }
         var measurements = Measurements()

@@ -41,7 +41,7 @@ struct MemoryCommand: AsyncParsableCommand {
     private var chosenPolicies: [StoreSubject.Policy] { get throws { try StoreSubject.Policy.list(policies) } }
 
     func run() async throws {
-        Machine.write(peers: noPeers ? [:] : PeerProgram.versions, asJSON: json)
+        Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         var measurements = Measurements()
         for round in 1...rounds {
             Report.progress("memory: round \(round) of \(rounds)")

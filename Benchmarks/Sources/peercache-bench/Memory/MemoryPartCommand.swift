@@ -50,7 +50,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
         let store = try StoreSubject(limit: limit, policy: policy)
         // The value size range for each quarter of the run. Sizes are log-uniformly distributed within a range.
         let mixes = [(16, 512), (4096, 65_536), (16, Self.sizeMax), (16, 2048)]
-        var random = SplitMix(state: 1), key = KeyWriter(), upkeep = UpkeepClock(shape)
+        var random = SplitMix(state: 1), key = KeyWriter(), upkeep = MaintenanceSchedule(shape)
         var written = 0, number = 0, nextSample = 0, residentMax = 0, chargedMin = 1.0, failures = 0
         let start = Clock.nanoseconds
         while written < total {
@@ -90,16 +90,16 @@ struct MemoryPartCommand: AsyncParsableCommand {
         for number in 0..<entries { _ = value.withUnsafeBytes { store.set(key.write(number), $0, milliseconds: Clock.milliseconds) } }
         let full = Double(ResidentMemory.exact() - before) / Double(limit)
 
-        let target = limit / 2 + limit / 40, isOver = StopSign()
+        let target = limit / 2 + limit / 40, isOver = StopFlag()
         Thread.detachNewThread { [shape] in
-            var upkeep = UpkeepClock(shape)
+            var upkeep = MaintenanceSchedule(shape)
             while !isOver.isSet {
                 upkeep.run(store)
                 usleep(5000)
             }
         }
         store.setLimit(limit / 2)
-        let watching = Watch()
+        let watching = ResidentMemoryMonitor()
         Thread.detachNewThread {
             let start = Clock.nanoseconds
             while !isOver.isSet {

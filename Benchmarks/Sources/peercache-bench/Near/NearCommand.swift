@@ -15,7 +15,7 @@ struct NearCommand: AsyncParsableCommand {
             value, as PeerCache and Caffeine do. That case uses the simplest possible 100-byte message.
             """)
 
-    @OptionGroup var options: ContestOptions
+    @OptionGroup var options: ComparisonOptions
     @Option(help: "Kinds of value, separated by commas: plain, object.") var values = "plain,object"
 
     func validate() throws { _ = try chosenValues }
@@ -32,7 +32,7 @@ struct NearCommand: AsyncParsableCommand {
 
     func run() async throws {
         options.printMachine()
-        var contest = Contest(options)
+        var contest = Comparison(options)
         for keyCount in try options.keyCounts {
             let workload = try options.workload(keyCount: keyCount)
             var runs: [any NearRun] = []
@@ -53,7 +53,7 @@ struct NearCommand: AsyncParsableCommand {
         contest.report(asJSON: options.json)
     }
 
-    private func turns(_ keyCount: Int, _ runs: [any NearRun], _ programs: [PeerProgram], _ contest: inout Contest) async throws {
+    private func turns(_ keyCount: Int, _ runs: [any NearRun], _ programs: [BaselineProgram], _ contest: inout Comparison) async throws {
         let others = programs.flatMap { program in
             program.system == .groupcache ? [(program, "view"), (program, "typed")] : [(program, "get")]
         }
@@ -63,7 +63,8 @@ struct NearCommand: AsyncParsableCommand {
                 let name = "near.peek.\(run.name).\(keyCount)"
                 var means: [Int: Double] = [:]
                 for threads in try options.threadCounts {
-                    means[threads] = try await contest.turn(name, threads: threads, seconds: options.seconds, others: others) { threads in
+                    means[threads] = try await contest.runRound(name, threads: threads, seconds: options.seconds, others: others) {
+                        threads in
                         await PinnedThreads.run(threads, seconds: options.seconds) { run.peek(work: $0) }
                     }
                 }

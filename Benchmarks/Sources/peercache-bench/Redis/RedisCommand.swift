@@ -40,7 +40,7 @@ struct RedisCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        Machine.write(peers: PeerProgram.versions, asJSON: json)
+        Machine.write(peers: BaselineProgram.versions, asJSON: json)
         guard let redis = try RedisRun(keys: keys, valueBytes: valueBytes) else { return }
         defer { redis.stop() }
         var measurements = Measurements()
@@ -57,7 +57,7 @@ struct RedisCommand: AsyncParsableCommand {
                 for (name, arguments) in Self.commands where only.isEmpty || name.contains(only) {
                     let result = try ours.run(arguments, clients: clients, seconds: seconds)
                     let theirs = try redis.run(arguments, clients: clients, seconds: seconds)
-                    measurements.add("redis.\(count).\(name)", result, against: [RivalResult(name: "redis", load: theirs)])
+                    measurements.add("redis.\(count).\(name)", result, against: [BaselineResult(name: "redis", load: theirs)])
                 }
             }
         }

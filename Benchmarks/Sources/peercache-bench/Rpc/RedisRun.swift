@@ -3,7 +3,7 @@ import Foundation
 
 /// Runs redis-benchmark against a Redis server or a cluster of several masters that it starts itself. It can also run the Valkey
 /// equivalents, or run against the Redis ports of PeerCache peers.
-final class RedisRun: Rival {
+final class RedisRun: Baseline {
     /// The system to run. Its raw value is the prefix of its executables' names.
     enum System: String { case redis, valkey }
 

@@ -61,7 +61,7 @@ struct RpcCommand: AsyncParsableCommand {
     private enum System: String { case floor, redis, valkey, memcached, groupcache }
     private var chosenRivals: [System] { get throws { against == "none" ? [] : try list(against, "--against", System.init) } }
 
-    private func start(_ system: System) throws -> (any Rival)? {
+    private func start(_ system: System) throws -> (any Baseline)? {
         switch system {
         case .floor: try RpcProgram(.floor, keys: keys, valueBytes: valueBytes)
         case .redis: try RedisRun(keys: keys, valueBytes: valueBytes)
@@ -79,7 +79,7 @@ struct RpcCommand: AsyncParsableCommand {
             try strict && rivals.contains { $0.name(of: .set, callers: 1) == "redis SET" }
             ? RedisWait(keys: keys, valueBytes: valueBytes) : nil
         defer { waiting?.stop() }
-        Machine.write(peers: rivals.isEmpty ? [:] : PeerProgram.versions, asJSON: json)
+        Machine.write(peers: rivals.isEmpty ? [:] : BaselineProgram.versions, asJSON: json)
 
         let cluster = try RpcCluster(
             others: strict ? max(2, others) : others, loops: loops, isSecured: security == .sharedSecret, kind: strict ? .strict : .fast)
@@ -105,10 +105,10 @@ struct RpcCommand: AsyncParsableCommand {
 
     /// Runs one round of each operation against every system.
     private func measure(
-        round: Int, callers: Int, _ load: RpcLoad, _ rivals: [any Rival], _ waiting: RedisWait?, into measurements: inout Measurements
+        round: Int, callers: Int, _ load: RpcLoad, _ rivals: [any Baseline], _ waiting: RedisWait?, into measurements: inout Measurements
     ) async throws {
         for operation in try chosenOperations {
-            var theirs: [RivalResult] = []
+            var theirs: [BaselineResult] = []
             for rival in rivals {
                 guard let result = try rival.result(operation, callers: callers, seconds: seconds) else { continue }
                 theirs.append(result)
@@ -116,7 +116,7 @@ struct RpcCommand: AsyncParsableCommand {
                 try await Task.sleep(for: .milliseconds(200))
             }
             if operation == .set, let waited = try await waiting?.run(clients: callers, seconds: seconds) {
-                theirs.append(RivalResult(name: "redis SET and WAIT 1", load: waited))
+                theirs.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
             }
             for executor in try chosenExecutors {
                 let ours = try await load.run(operation, callers: callers, on: executor, round: round)

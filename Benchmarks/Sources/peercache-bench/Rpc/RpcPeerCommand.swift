@@ -5,7 +5,7 @@ import NIOPosix
 import PeerCache
 import PeerCacheRedis
 
-/// A peer that runs as a child process. It prints its address, executes each ``RpcPeerOrder`` that arrives on standard input, and exits
+/// A peer that runs as a child process. It prints its address, executes each ``RpcLoadRequest`` that arrives on standard input, and exits
 /// when standard input closes.
 struct RpcPeerCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "rpc-peer", shouldDisplay: false)
@@ -34,7 +34,7 @@ struct RpcPeerCommand: AsyncParsableCommand {
             say(port.address?.split(separator: ":").last.map(String.init) ?? "")
         }
         for await line in orders {
-            let order = try JSONDecoder().decode(RpcPeerOrder.self, from: Data(line.utf8))
+            let order = try JSONDecoder().decode(RpcLoadRequest.self, from: Data(line.utf8))
             say(Report.encoded(try await order.load(peer).timed(order.operation, callers: order.callers, round: order.round)))
         }
         try await running.value
@@ -45,7 +45,7 @@ struct RpcPeerCommand: AsyncParsableCommand {
 }
 
 /// An instruction for a child peer to run a load against its own cluster. The child replies with ``TimedLatencies``.
-struct RpcPeerOrder: Codable {
+struct RpcLoadRequest: Codable {
     var operation: RpcLoad.Operation
     var callers: Int
     var seconds: Double

@@ -3,7 +3,7 @@ import Foundation
 
 /// Drives an external load generator for comparison. The Go program in `Benchmarks/Peers/rpc` calls either a memcached server or two
 /// groupcache peers over HTTP. The C program in `Benchmarks/Peers/floor` only exchanges bytes between two processes, as a baseline.
-final class RpcProgram: Rival {
+final class RpcProgram: Baseline {
     enum System: String { case memcached, groupcache, floor }
 
     private let system: System
@@ -15,7 +15,7 @@ final class RpcProgram: Rival {
     /// Starts the programs and waits until the keys are stored. Returns nil if the system is not installed or the program has not been
     /// built.
     init?(_ system: System, keys: Int, valueBytes: Int) throws {
-        let program = PeerProgram.folder + (system == .floor ? "/floor" : "/rpc-load")
+        let program = BaselineProgram.folder + (system == .floor ? "/floor" : "/rpc-load")
         guard FileManager.default.fileExists(atPath: program),
             system != .memcached || ChildProcess.output(of: "memcached", ["--version"]) != nil
         else {

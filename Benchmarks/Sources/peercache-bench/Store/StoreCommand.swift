@@ -15,7 +15,7 @@ struct StoreCommand: AsyncParsableCommand {
             keys whose unseeded hashes share their first 16 bits, compared with as many ordinary keys.
             """)
 
-    @OptionGroup var options: ContestOptions
+    @OptionGroup var options: ComparisonOptions
     @Option(help: "Eviction policies, separated by commas.") var policies = StoreSubject.Policy.lru.rawValue
     @Option(help: "Operations, separated by commas: get, set, hostile.") var operations = "get,set,hostile"
     @Option(help: "Number of keys that sets cycle through.") var setKeys = 1_000_000
@@ -37,7 +37,7 @@ struct StoreCommand: AsyncParsableCommand {
 
     func run() async throws {
         options.printMachine()
-        var contest = Contest(options)
+        var contest = Comparison(options)
         if try chosenOperations.contains(.get) {
             for keyCount in try options.keyCounts { try await get(keyCount, &contest) }
         }
@@ -47,7 +47,7 @@ struct StoreCommand: AsyncParsableCommand {
     }
 
     /// Measures reads of colliding keys, as chosen by an attacker who knows the hash function but not the store's secret.
-    private func hostile(_ contest: inout Contest) async throws {
+    private func hostile(_ contest: inout Comparison) async throws {
         let keyCount = 1024
         let workload = try options.workload(keyCount: keyCount)
         let colliding = Self.collidingKeys(count: keyCount)
@@ -74,17 +74,17 @@ struct StoreCommand: AsyncParsableCommand {
         return keys
     }
 
-    private func get(_ keyCount: Int, _ contest: inout Contest) async throws {
+    private func get(_ keyCount: Int, _ contest: inout Comparison) async throws {
         let workload = try options.workload(keyCount: keyCount)
         let limit = max(64 << 20, keyCount * (Workload.keyBytes + options.valueBytes + 256) * 2)
         let runs = try chosenPolicies.map { try StoreRun($0, limit: limit, workload, valueBytes: options.valueBytes) }
         for run in runs { try run.fill() }
-        let programs = try options.start(PeerProgram.System.allCases, workload, room: keyCount + keyCount / 20)
+        let programs = try options.start(BaselineProgram.System.allCases, workload, room: keyCount + keyCount / 20)
         defer { for program in programs { program.stop() } }
         try await turns("store.get", keyCount, runs, programs.map { ($0, "get") }, &contest) { $0.get(work: $1) }
     }
 
-    private func set(_ contest: inout Contest) async throws {
+    private func set(_ contest: inout Comparison) async throws {
         // Each thread cycles through its keys, so a key has long been evicted by the time it is set again.
         let workload = try Workload.cyclic(keyCount: setKeys, threads: options.threadCounts.max() ?? 1)
         let room = setKeys / 4
@@ -100,7 +100,7 @@ struct StoreCommand: AsyncParsableCommand {
     }
 
     private func turns(
-        _ metric: String, _ keyCount: Int, _ runs: [StoreRun], _ others: [(PeerProgram, String)], _ contest: inout Contest,
+        _ metric: String, _ keyCount: Int, _ runs: [StoreRun], _ others: [(BaselineProgram, String)], _ contest: inout Comparison,
         batch: @escaping @Sendable (StoreRun, Int) -> (operations: Int, misses: Int)
     ) async throws {
         for round in 1...options.rounds {
@@ -109,7 +109,8 @@ struct StoreCommand: AsyncParsableCommand {
                 let name = "\(metric).\(run.policy.rawValue).\(keyCount)"
                 var means: [Int: Double] = [:]
                 for threads in try options.threadCounts {
-                    means[threads] = try await contest.turn(name, threads: threads, seconds: options.seconds, others: others) { threads in
+                    means[threads] = try await contest.runRound(name, threads: threads, seconds: options.seconds, others: others) {
+                        threads in
                         await PinnedThreads.run(threads, seconds: options.seconds) { batch(run, $0) }
                     }
                 }

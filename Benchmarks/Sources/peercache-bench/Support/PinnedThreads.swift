@@ -23,7 +23,7 @@ enum PinnedThreads {
     static func run(
         _ threads: Int, seconds: Double, batch: @escaping @Sendable (Int) -> (operations: Int, misses: Int)
     ) async -> ThreadResult {
-        let meeting = Meeting(threads)
+        let meeting = ThreadBarrier(threads)
         return await withCheckedContinuation { continuation in
             for thread in 0..<threads {
                 Thread.detachNewThread {
@@ -47,7 +47,7 @@ enum PinnedThreads {
     }
 
     /// A barrier that starts the threads together and collects their results.
-    private final class Meeting: Sendable {
+    private final class ThreadBarrier: Sendable {
         private let threads: Int
         private let arrived = Atomic<Int>(0)
         private let result: Mutex<(sum: ThreadResult, left: Int)>

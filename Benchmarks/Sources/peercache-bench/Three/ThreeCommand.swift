@@ -45,7 +45,7 @@ struct ThreeCommand: AsyncParsableCommand {
     private var chosenDrivers: [Drivers] { get throws { try list(drivers, "--drivers", Drivers.init) } }
 
     func run() async throws {
-        Machine.write(peers: noPeers ? [:] : PeerProgram.versions, asJSON: json)
+        Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         let redis = try noPeers ? nil : RedisRun(keys: keys, valueBytes: valueBytes, masters: 3)
         defer { redis?.stop() }
         var settings = BenchPeer.Settings.rpc(.fast)
@@ -75,7 +75,7 @@ struct ThreeCommand: AsyncParsableCommand {
     private func measure(
         _ observer: BenchPeer, _ children: [ChildProcess], _ redis: RedisRun?, into measurements: inout Measurements
     ) async throws {
-        var order = RpcPeerOrder(operation: .get, callers: 0, seconds: seconds, round: 0, keys: keys, valueBytes: valueBytes)
+        var order = RpcLoadRequest(operation: .get, callers: 0, seconds: seconds, round: 0, keys: keys, valueBytes: valueBytes)
         let load = order.load(observer)
         try await load.fill()
         for round in 1...rounds {
@@ -99,7 +99,7 @@ struct ThreeCommand: AsyncParsableCommand {
     }
 
     /// Runs the load in all child processes at once, each with its share of the callers.
-    private func embedded(_ order: RpcPeerOrder, callers: Int, _ children: [ChildProcess]) throws -> LoadResult {
+    private func embedded(_ order: RpcLoadRequest, callers: Int, _ children: [ChildProcess]) throws -> LoadResult {
         for (number, child) in children.enumerated() {
             var order = order
             order.callers = max(1, (callers + number) / children.count)

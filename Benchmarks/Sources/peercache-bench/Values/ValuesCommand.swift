@@ -40,7 +40,7 @@ struct ValuesCommand: AsyncParsableCommand {
     private static let small = 100
 
     func run() async throws {
-        Machine.write(peers: noPeers ? [:] : PeerProgram.versions, asJSON: json)
+        Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         let sizes = try positiveNumbers(sizes, "--sizes")
         var servers: [Int: RedisRun] = [:]
         defer { for server in servers.values { server.stop() } }
@@ -85,7 +85,7 @@ struct ValuesCommand: AsyncParsableCommand {
     private func measureBeside(
         _ size: Int, _ round: Int, _ cluster: RpcCluster, _ redis: RedisRun?, into measurements: inout Measurements
     ) async throws {
-        let theirs = try redis.map { RivalResult(name: "redis GET", load: try beside($0)) }
+        let theirs = try redis.map { BaselineResult(name: "redis GET", load: try measureRedisUnderLoad($0)) }
         let large = try await load(cluster, cluster.keys.prefix(Self.keys(size)), size)
         let few = try await load(cluster, cluster.keys.suffix(100), Self.small)
         async let noise = large.run(.get, callers: besides, round: round)
@@ -95,7 +95,7 @@ struct ValuesCommand: AsyncParsableCommand {
         measurements.add("values.beside.\(size).p99", ours.p99, "µs", against: theirs.map { [$0] } ?? [], \.p99)
     }
 
-    private func beside(_ redis: RedisRun) throws -> LoadResult {
+    private func measureRedisUnderLoad(_ redis: RedisRun) throws -> LoadResult {
         try redis.set("small", bytes: Self.small)
         let noise = try redis.endlessGets(clients: besides)
         defer { noise.kill() }

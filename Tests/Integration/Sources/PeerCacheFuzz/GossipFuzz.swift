@@ -65,10 +65,12 @@ enum GossipFuzz {
             connections.append((id, record.id))
             return .connection(id, .established(record))
         case 9:
-            let evidence: [GossipMachine.Evidence] = [.refused, .timedOut, .foreign(.cluster), .foreign(.isSelf), .foreign(.clock)]
+            let evidence: [GossipMachine.ConnectionOutcome] = [
+                .refused, .timedOut, .foreign(.cluster), .foreign(.isSelf), .foreign(.clock),
+            ]
             return .connection(dials.popLast() ?? 77, evidence[Int(random.next() % 5)])
         case 10:
-            let evidence: [GossipMachine.Evidence] = [
+            let evidence: [GossipMachine.ConnectionOutcome] = [
                 .resetByPeer, .timedOut, .closedByPeer(nil), .closedByPeer(.leaving), .closedByPeer(.duplicate),
             ]
             guard let connection else { return .tick }

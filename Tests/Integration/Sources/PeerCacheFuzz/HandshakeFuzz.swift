@@ -39,14 +39,14 @@ enum HandshakeFuzz {
             let step = input.byte()
             switch step & 3 {
             case 0:
-                let hello = changed(dialer.hello, by: step, &input)
+                let hello = mutated(dialer.hello, by: step, &input)
                 _ = listener.refusal(of: hello)
                 if case .answer(let bytes) = listener.handle(hello: hello) {
                     answer = bytes
                     isHelloChanged = hello != dialer.hello
                 }
             case 1:
-                let bytes = changed(answer, by: step, &input)
+                let bytes = mutated(answer, by: step, &input)
                 isAnswerChanged = bytes != answer
                 if let (proof, result) = try? dialer.handle(answer: bytes) {
                     finish = proof
@@ -54,7 +54,7 @@ enum HandshakeFuzz {
                     require(side.isInsecure || !(isHelloChanged || isAnswerChanged), "the dialer accepted a corrupted handshake")
                 }
             case 2:
-                let bytes = changed(finish, by: step, &input)
+                let bytes = mutated(finish, by: step, &input)
                 if let result = try? listener.handle(finish: bytes) {
                     listenerResult = result
                     require(
@@ -68,7 +68,7 @@ enum HandshakeFuzz {
         if let listenerResult, !side.isInsecure { require(listenerResult.peer == dialerID && listenerResult.frameKeys != nil, "listener") }
     }
 
-    private static func changed(_ message: [UInt8], by step: UInt8, _ input: inout FuzzInput) -> [UInt8] {
+    private static func mutated(_ message: [UInt8], by step: UInt8, _ input: inout FuzzInput) -> [UInt8] {
         var message = message
         switch step >> 2 & 3 {
         case 0: break

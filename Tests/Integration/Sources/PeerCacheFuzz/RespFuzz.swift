@@ -29,7 +29,7 @@ enum RespFuzz {
                     if let problem = command.problem { found.append(Array("\(problem)".utf8)) }
                     require(command.count <= stream.count, "more arguments than bytes")
                     for index in 0..<command.count {
-                        found.append(command.isMissing(index) ? Array("\(command.byteCount(index))".utf8) : command.array(index))
+                        found.append(command.isDiscarded(index) ? Array("\(command.byteCount(index))".utf8) : command.array(index))
                     }
                     found.append([])
                 }

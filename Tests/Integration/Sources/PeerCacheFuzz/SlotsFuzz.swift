@@ -24,15 +24,15 @@ struct SlotsFuzz {
 
     private var replica: ReplicaMachine
     private var voter: VoterMachine
-    private var replicaCalls: [(id: ReplicaMachine.CallID, question: ReplicaMachine.Question)] = []
-    private var voterCalls: [(id: VoterMachine.CallID, question: VoterMachine.Question)] = []
+    private var replicaCalls: [(id: ReplicaMachine.CallID, question: ReplicaMachine.Request)] = []
+    private var voterCalls: [(id: VoterMachine.CallID, question: VoterMachine.Request)] = []
     private var now = Instant(nanoseconds: 1, hlc: start << 16)
     private var changes = 0
 
     private init() throws {
         guard let scheme = Self.scheme else { fatalError("fuzz: scheme") }
         var configuration = VoterConfiguration(minimumPeers: 2)
-        configuration.gatherFor = .zero
+        configuration.voterWaitTime = .zero
         replica = ReplicaMachine(me: Self.peers[0])
         voter = VoterMachine(configuration, scheme: scheme, me: Self.peers[0])
         handle(ReplicaMachine.Input.authority(.held))
@@ -40,7 +40,7 @@ struct SlotsFuzz {
     }
 
     static func run(_ input: FuzzInput) {
-        guard var fuzz = try? first.get(), let local = try? Contents(), let other = try? Contents() else { fatalError("fuzz: set-up") }
+        guard var fuzz = try? first.get(), let local = try? PeerStore(), let other = try? PeerStore() else { fatalError("fuzz: set-up") }
         var random = FuzzRandom(input)
         for slot in slots { local.store.adopt(slot) }
         for slot in slots { other.store.adopt(slot) }
@@ -51,15 +51,15 @@ struct SlotsFuzz {
 
     // MARK: Steps
 
-    private mutating func step(_ random: inout FuzzRandom, _ local: Contents, _ other: Contents) {
+    private mutating func step(_ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore) {
         now = Instant(nanoseconds: now.nanoseconds + Int64(random.next() % 3_000_000_000), hlc: now.hlc &+ (random.next() % 5_000) << 16)
         switch random.next() % 12 {
         case 0, 1, 2: answerReplica(&random, local, other)
         case 3, 4, 5: answerVoter(&random, local, other)
         case 6: askSeal(&random)
         case 7:
-            let claim = PageWriter.claim(drawSlots(&random), isMissed: random.next() % 4 == 0)
-            let slots = changed(claim, &random) { try? PageReader.claim($0) }
+            let claim = PayloadEncoder.reportRequest(drawSlots(&random), isMissed: random.next() % 4 == 0)
+            let slots = mutated(claim, &random) { try? PayloadDecoder.reportRequest($0) }
             if let (slots, isMissed) = slots {
                 if isMissed { handle(ReplicaMachine.Input.missed(slots, reportedBy: Self.peers[1])) }
                 var effects: [ReplicaMachine.Effect] = []
@@ -68,15 +68,15 @@ struct SlotsFuzz {
             }
         case 8:
             let buckets = Self.slots.flatMap { BucketIndex.all(of: $0) }.compactMap { other.store.summary(of: $0, now: local.now) }
-            let read = changed(PageWriter.compare(buckets), &random) { try? PageReader.compare($0) }
+            let read = mutated(PayloadEncoder.compare(buckets), &random) { try? PayloadDecoder.compare($0) }
             if let read {
                 let found = local.store.differences(from: read, now: local.now) { replica.isComparable($0, isVoting: true) }
                 require(found.count <= read.count, "more buckets than were compared")
             }
         case 9:
-            let read = changed(PageWriter.pull(drawPull(&random)), &random) { try? PageReader.pull($0) }
-            if let read, let page = local.store.page(read, now: local.now, name: { _ in Contents.name }) {
-                require(page.withUnsafeBytes { try? PageReader.page($0) { _, _ in } } != nil, "a transfer batch could not be decoded")
+            let read = mutated(PayloadEncoder.pull(drawPull(&random)), &random) { try? PayloadDecoder.pull($0) }
+            if let read, let page = local.store.transferBatch(read, now: local.now, name: { _ in PeerStore.name }) {
+                require(page.withUnsafeBytes { try? PayloadDecoder.page($0) { _, _ in } } != nil, "a transfer batch could not be decoded")
             }
         case 10 where changes < 3:
             changes += 1
@@ -84,7 +84,7 @@ struct SlotsFuzz {
         default: tick()
         }
         local.check()
-        require(voter.silentCount <= Slot.count && replica.dirtyCount <= Self.peers.count * Slot.count, "counts")
+        require(voter.nonVotingCount <= Slot.count && replica.dirtyCount <= Self.peers.count * Slot.count, "counts")
         require(replicaCalls.count + voterCalls.count < 4_096, "\(replicaCalls.count) and \(voterCalls.count) calls are pending")
     }
 
@@ -111,19 +111,19 @@ struct SlotsFuzz {
         var effects: [VoterMachine.Effect] = []
         voter.handle(input, now: now, into: &effects)
         for case .call(let id, let question, _) in effects { voterCalls.append((id, question)) }
-        require(voter.voting.intersection(voter.mine) == voter.voting, "the peer votes on slots that are not assigned to it")
+        require(voter.voting.intersection(voter.assignedSlots) == voter.voting, "the peer votes on slots that are not assigned to it")
     }
 
     // MARK: Responses from other peers
 
-    private mutating func answerReplica(_ random: inout FuzzRandom, _ local: Contents, _ other: Contents) {
+    private mutating func answerReplica(_ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore) {
         guard !replicaCalls.isEmpty else { return tick() }
         let (id, question) = replicaCalls.remove(at: Int(random.next() % UInt64(replicaCalls.count)))
-        var answer = ReplicaMachine.Answer.none
+        var answer = ReplicaMachine.Response.none
         switch question {
         case .report(let slots, _), .missed(let slots, _):
             let owned = SlotsSince(since: random.next(), slots: drawSlots(&random))
-            var reply = ClaimAnswer(
+            var reply = ReportResponse(
                 complete: random.next() % 2 == 0 ? slots : drawSlots(&random), partial: drawSlots(&random), owned: [owned])
             if random.next() % 4 > 0 {
                 let flags = random.next()
@@ -132,12 +132,12 @@ struct SlotsFuzz {
                 (copy.isEmpty, copy.isServing) = (flags & 8 != 0, flags & 16 == 0)
                 reply.report = SlotReport(origin: random.next() % 4, slots: drawSlots(&random)) { _ in copy }
             }
-            let bytes = PageWriter.claimAnswer(reply, floors: [(Contents.name, Contents.stamp(&random))])
-            if let read = changed(bytes, &random, { try? PageReader.claimAnswer($0) { _, _ in } }) { answer = .reported(read) }
-            if random.next() % 8 == 0 { answer = .disagrees }
+            let bytes = PayloadEncoder.reportResponse(reply, clearWatermarks: [(PeerStore.name, PeerStore.stamp(&random))])
+            if let read = mutated(bytes, &random, { try? PayloadDecoder.reportResponse($0) { _, _ in } }) { answer = .reported(read) }
+            if random.next() % 8 == 0 { answer = .placementMismatch }
         case .pull(let pull, _, _):
-            let since = Contents.stamp(&random).clock
-            let modes: [PageMode] = [
+            let since = PeerStore.stamp(&random).clock
+            let modes: [BatchMode] = [
                 .replace(keepingSince: since), .replaceDiverged(since: since), .merge(since: since), .mergeDiverged(since: since),
             ]
             if random.next() % 8 == 0 {
@@ -147,31 +147,31 @@ struct SlotsFuzz {
             }
         case .compare(let buckets):
             let reply = buckets.prefix(Int(random.next() % 600)) + [BucketIndex(hash: random.next())]
-            let read = changed(PageWriter.differences(Array(reply)), &random) { try? PageReader.differences($0) }
+            let read = mutated(PayloadEncoder.differences(Array(reply)), &random) { try? PayloadDecoder.differences($0) }
             if let read { answer = .differ(read) }
         case .repair(let bucket):
-            let page = other.store.page(drawPull(&random), now: other.now) { _ in Contents.name } ?? []
+            let page = other.store.transferBatch(drawPull(&random), now: other.now) { _ in PeerStore.name } ?? []
             let context = local.context
-            let result = changed(page, &random) { try? local.store.repair(bucket, with: $0, context) { _, _, _, _ in } }
+            let result = mutated(page, &random) { try? local.store.repair(bucket, with: $0, context) { _, _, _, _ in } }
             if let result { answer = .repaired(bytes: result.bytes) }
         }
         handle(ReplicaMachine.Input.answered(id, answer))
     }
 
-    private mutating func answerVoter(_ random: inout FuzzRandom, _ local: Contents, _ other: Contents) {
+    private mutating func answerVoter(_ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore) {
         guard !voterCalls.isEmpty else { return tick() }
         let (id, question) = voterCalls.remove(at: Int(random.next() % UInt64(voterCalls.count)))
-        var answer = VoterMachine.Answer.none
+        var answer = VoterMachine.Response.none
         switch question {
         case .seal(let seal):
-            var reply = SealAnswer(voting: random.next() % 2 == 0 ? seal.slots : drawSlots(&random), lists: drawLists(&random))
+            var reply = SealResponse(voting: random.next() % 2 == 0 ? seal.slots : drawSlots(&random), lists: drawLists(&random))
             (reply.founded, reply.founding, reply.empty) = (drawSlots(&random), drawSlots(&random), drawSlots(&random))
             let group = SlotsSince(since: random.next(), slots: drawSlots(&random))
-            if random.next() % 2 == 0 { reply.forgotten = [group] }
+            if random.next() % 2 == 0 { reply.discardTimes = [group] }
             reply.since = random.next() % 4
-            let bytes = PageWriter.sealAnswer(reply, floors: [(Contents.name, Contents.stamp(&random))])
-            if let read = changed(bytes, &random, { try? PageReader.sealAnswer($0) { _, _ in } }) { answer = .sealed(read) }
-            if random.next() % 8 == 0 { answer = .disagrees }
+            let bytes = PayloadEncoder.sealAnswer(reply, clearWatermarks: [(PeerStore.name, PeerStore.stamp(&random))])
+            if let read = mutated(bytes, &random, { try? PayloadDecoder.sealAnswer($0) { _, _ in } }) { answer = .sealed(read) }
+            if random.next() % 8 == 0 { answer = .placementMismatch }
         case .pull(let pull):
             if let result = page(pull, nil, &random, local, other) {
                 answer = .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
@@ -185,35 +185,35 @@ struct SlotsFuzz {
         let (slots, lists) = (drawSlots(&random), drawLists(&random))
         let seal = Seal(placement: 0, slots: slots, lists: lists, since: random.next() % 4, isQuery: random.next() % 4 == 0)
         let placement = voter.placement.digest
-        let read = changed(PageWriter.seal(seal, scheme), &random) { try? PageReader.seal($0, placement: placement) }
+        let read = mutated(PayloadEncoder.seal(seal, scheme), &random) { try? PayloadDecoder.seal($0, placement: placement) }
         guard let read, let answer = voter.answer(read.0) else { return }
         require(answer.voting.intersection(read.0.slots) == answer.voting, "the seal response covers slots that were not requested")
-        let bytes = PageWriter.sealAnswer(answer, floors: [])
-        let again = bytes.withUnsafeBytes { try? PageReader.sealAnswer($0) { _, _ in } }
+        let bytes = PayloadEncoder.sealAnswer(answer, clearWatermarks: [])
+        let again = bytes.withUnsafeBytes { try? PayloadDecoder.sealAnswer($0) { _, _ in } }
         require(
             again?.voting == answer.voting && again?.lists.count == answer.lists.count, "the seal response does not survive a round trip")
     }
 
     private func page(
-        _ pull: PullRequest, _ mode: PageMode?, _ random: inout FuzzRandom, _ local: Contents, _ other: Contents
-    ) -> PageResult? {
+        _ pull: PullRequest, _ mode: BatchMode?, _ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore
+    ) -> TransferBatchResult? {
         // Usually send slots that have entries, even if other slots were requested.
         let asked = random.next() % 4 == 0 ? pull : drawPull(&random)
-        let page = other.store.page(asked, now: other.now) { _ in Contents.name } ?? []
+        let page = other.store.transferBatch(asked, now: other.now) { _ in PeerStore.name } ?? []
         let context = local.context
-        let result = changed(page, &random) { page -> PageResult? in
-            guard let mode else { return try? local.store.takeIn(page, asked: asked, isDoubtful: true, context) }
+        let result = mutated(page, &random) { page -> TransferBatchResult? in
+            guard let mode else { return try? local.store.merge(page, request: asked, isPossiblyStale: true, context) }
             let modes = Dictionary(asked.slots.map { ($0, mode) }) { first, _ in first }
-            return try? local.store.apply(page: page, asked: asked, modes: modes, isReloadable: { _ in false }, context)
+            return try? local.store.apply(batch: page, request: asked, modes: modes, isReloadable: { _ in false }, context)
         }
-        for floor in result?.floors ?? [] { local.store.raiseFloor(floor) }
+        for floor in result?.watermarks ?? [] { local.store.raiseFloor(floor) }
         return result
     }
 
     // MARK: Message generation
 
     /// Passes the message to `read` intact, corrupted, truncated, or replaced by random bytes.
-    private func changed<Result>(_ bytes: [UInt8], _ random: inout FuzzRandom, _ read: (UnsafeRawBufferPointer) -> Result) -> Result {
+    private func mutated<Result>(_ bytes: [UInt8], _ random: inout FuzzRandom, _ read: (UnsafeRawBufferPointer) -> Result) -> Result {
         var bytes = bytes
         switch random.next() % 4 {
         case 0: break
@@ -230,7 +230,7 @@ struct SlotsFuzz {
     private func drawSlots(_ random: inout FuzzRandom) -> SlotSet {
         switch random.next() % 4 {
         case 0: SlotSet()
-        case 1: voter.mine.intersection(SlotSet((0..<Seal.slotsMax).compactMap { Slot(index: $0) }))
+        case 1: voter.assignedSlots.intersection(SlotSet((0..<Seal.slotsMax).compactMap { Slot(index: $0) }))
         default: SlotSet((0..<random.next() % 8).map { _ in Slot(hash: random.next()) } + Self.slots)
         }
     }
@@ -245,7 +245,7 @@ struct SlotsFuzz {
             }
             let voters = random.next() % 8 == 0 ? drawn : Set(drawn).sorted()  // Sort the set, because its order is not deterministic.
             let list = VoterList(
-                voters: voters, since: random.next() % 4, entered: random.next(), voted: drawPlacements(&random),
+                voters: voters, since: random.next() % 4, adoptedAt: random.next(), voted: drawPlacements(&random),
                 votedAt: (0..<random.next() % 4).map { _ in random.next() % 4 },
                 closers: drawPlacements(&random))
             return OpenList(list: list, slots: drawSlots(&random).slots)
@@ -259,7 +259,7 @@ struct SlotsFuzz {
     }
 
     /// The store of one peer.
-    private struct Contents {
+    private struct PeerStore {
         static let name = Array("c".utf8)
         let store: ByteStore
         let cache: CacheIndex
@@ -283,8 +283,8 @@ struct SlotsFuzz {
             (UInt64(key.first ?? 0) % 32) << 47 | publicHash(key) >> 17
         }
 
-        var context: PageContext {
-            PageContext(
+        var context: BatchContext {
+            BatchContext(
                 cache: { $0.elementsEqual(Self.name) ? cache : nil }, holds: { slots.contains($1) }, hash: { Self.hash($1) },
                 accepts: { Self.accepts($0) }, now: now, dropsUnknown: true)
         }
@@ -297,7 +297,7 @@ struct SlotsFuzz {
             case 0:
                 let keep = Tick(milliseconds: start + 100_000)
                 key.withUnsafeBytes { _ = store.applyTombstone(id, $0.bytes, stamp: stamp, keep: keep, now: now) }
-            case 1: store.raiseFloor(of: id.bucket, to: stamp)
+            case 1: store.raiseWatermark(of: id.bucket, to: stamp)
             default:
                 let value = [UInt8](repeating: 1, count: Int(random.next() % 20_000))
                 key.withUnsafeBytes { key in
@@ -312,7 +312,7 @@ struct SlotsFuzz {
             require(store.memory.counted <= storeBytes, "\(store.memory.counted) bytes are held")
             for slot in slots {
                 for bucket in BucketIndex.all(of: slot) {
-                    require(Self.accepts(store.floor(of: bucket)), "an eviction watermark is in the future")
+                    require(Self.accepts(store.watermark(of: bucket)), "an eviction watermark is in the future")
                 }
             }
         }

@@ -10,7 +10,7 @@ final class ChaosCluster: Sendable {
     let proxies: [ChaosProxy]
     private let members = Lock<[MemberProcess]>([])
     /// The seats whose process is currently killed or stopped. A process suffers only one fault at a time.
-    private let hurt = Lock<Set<Int>>([])
+    private let faultySeats = Lock<Set<Int>>([])
     /// The number of injected faults of each kind, for the summary.
     private let counts = Lock<[String: Int]>([:])
     private let log = Lock<[String]>([])  // Timestamped kills and stops. The test's duration bounds its size.
@@ -59,12 +59,12 @@ final class ChaosCluster: Sendable {
         do {
             try await eventually("all \(all.count) members are voting", seconds: 45) {
                 states = []
-                for member in all { states.append(await member.ask("state") ?? []) }
+                for member in all { states.append(await member.execute("state") ?? []) }
                 return states.allSatisfy { $0.prefix(3) == ["ok", "\(all.count)", "0"] }
             }
-        } catch let error as NotInTime {
+        } catch let error as TimeoutError {
             let each = zip(all, states).map { "\($0.id): \($1.joined(separator: " "))" }
-            throw NotInTime(description: ([error.description] + each + deaths).joined(separator: "\n"))
+            throw TimeoutError(description: ([error.description] + each + deaths).joined(separator: "\n"))
         }
     }
 
@@ -79,20 +79,20 @@ final class ChaosCluster: Sendable {
 
     /// The members that exited unexpectedly.
     var crashed: [String] {
-        let hurt = hurt.withLock { $0 }
+        let hurt = faultySeats.withLock { $0 }
         return members.withLock { $0 }.enumerated().filter { !hurt.contains($0.offset) && !$0.element.isRunning }.map(\.element.name)
     }
 
     // MARK: Faults
 
     /// Kills and stops members and disrupts connections until `end`. After a kill, the next one waits until all members vote again.
-    func disturb(until end: ContinuousClock.Instant, seed: UInt64) async throws {
+    func injectFaults(until end: ContinuousClock.Instant, seed: UInt64) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await self.repeatedly(until: end, pause: 500...2_000, seed: seed &+ 1) { try await self.killOne(&$0) } }
             group.addTask { try await self.repeatedly(until: end, pause: 300...2_000, seed: seed &+ 2) { try await self.stopOne(&$0) } }
             group.addTask {
-                try await self.repeatedly(until: end, pause: 50...600, seed: seed &+ 3) { self.disturbOne(&$0) }
-                for proxy in self.proxies { proxy.calm() }
+                try await self.repeatedly(until: end, pause: 50...600, seed: seed &+ 3) { self.disruptRandomProxy(&$0) }
+                for proxy in self.proxies { proxy.stopFaults() }
             }
             try await group.waitForAll()
         }
@@ -130,7 +130,7 @@ final class ChaosCluster: Sendable {
         count("resumes", seat)
     }
 
-    private func disturbOne(_ random: inout SeededRandom) {
+    private func disruptRandomProxy(_ random: inout SeededRandom) {
         guard let proxy = proxies.randomElement(using: &random) else { return }
         switch Int.random(in: 0..<3, using: &random) {
         case 0:
@@ -154,12 +154,12 @@ final class ChaosCluster: Sendable {
     var faults: [String] { log.withLock { $0 } }
 
     private func claim(_ random: inout SeededRandom) -> Int? {
-        hurt.withLock { hurt in
+        faultySeats.withLock { hurt in
             let seat = proxies.indices.filter { !hurt.contains($0) }.randomElement(using: &random)
             if let seat { hurt.insert(seat) }
             return seat
         }
     }
 
-    private func release(_ seat: Int) { hurt.withLock { _ = $0.remove(seat) } }
+    private func release(_ seat: Int) { faultySeats.withLock { _ = $0.remove(seat) } }
 }

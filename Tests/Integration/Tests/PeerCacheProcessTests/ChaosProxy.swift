@@ -50,7 +50,7 @@ final class ChaosProxy: Sendable {
     func hold(milliseconds: Int64) { state.withLock { $0.heldUntil = .now() + .milliseconds(milliseconds) } }
 
     /// Stops delaying and holding back traffic.
-    func calm() {
+    func stopFaults() {
         state.withLock {
             $0.delayMaxMilliseconds = 0
             $0.heldUntil = .uptimeNanoseconds(0)

@@ -2,7 +2,7 @@ import Foundation
 import Testing
 
 /// Peers that listen on `::` in network namespaces, and have to find out which address to advertise.
-@Suite(.timeLimit(.minutes(3)), .enabled(if: Network.obstacle == nil, "\(Network.obstacle ?? "")"))
+@Suite(.timeLimit(.minutes(3)), .enabled(if: Network.unavailabilityReason == nil, "\(Network.unavailabilityReason ?? "")"))
 struct IPv6Tests {
     /// Three hosts with their own hosts file in place of DNS.
     private final class Cluster {
@@ -46,7 +46,7 @@ struct IPv6Tests {
 
         /// Waits until every peer knows the right address of every other one, then writes and reads through different peers.
         func expectWorkingCluster() async throws {
-            try await expectOneView(members, "all peers know each other")
+            try await expectConvergedViews(members, "all peers know each other")
             for (host, member) in members.enumerated() {
                 for other in members where other !== member {
                     try await eventually("\(other.name) knows the address of \(member.name)") {
@@ -54,8 +54,8 @@ struct IPv6Tests {
                     }
                 }
             }
-            try await eventually("a quorum write succeeds", seconds: 60) { await members[0].ask("set key value") == ["ok"] }
-            try await eventually("another peer reads the value") { await members[2].ask("get key") == ["ok", "value"] }
+            try await eventually("a quorum write succeeds", seconds: 60) { await members[0].execute("set key value") == ["ok"] }
+            try await eventually("another peer reads the value") { await members[2].execute("get key") == ["ok", "value"] }
         }
     }
 
@@ -76,7 +76,7 @@ struct IPv6Tests {
         let first = try await cluster.start(seeds: ["peers:7600"])
         #expect(first.address == "172.19.0.2:7600")
         try cluster.publish(hosts: [0])
-        try await eventually("the address is replaced") { await first.ask("address") == ["ok", cluster.network.endpoint(0)] }
+        try await eventually("the address is replaced") { await first.execute("address") == ["ok", cluster.network.endpoint(0)] }
         for _ in 1..<3 { try await cluster.start(seeds: ["peers:7600"]) }
         try await cluster.expectWorkingCluster()
     }

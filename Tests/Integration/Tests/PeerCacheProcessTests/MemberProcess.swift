@@ -18,10 +18,10 @@ final class MemberProcess: @unchecked Sendable {
     private let input = Pipe()
     private let output = Pipe()
     private let lines = Lock<[Line]>([])
-    private let questions = Lock(Questions())
+    private let pendingCommands = Lock(PendingCommands())
 
     /// The commands that are waiting for a response.
-    private struct Questions {
+    private struct PendingCommands {
         var asked = 0
         var open: [String: CheckedContinuation<[String]?, Never>] = [:]
         var isOver = false
@@ -55,17 +55,17 @@ final class MemberProcess: @unchecked Sendable {
         process.standardInput = input
         process.standardOutput = output
         let (handle, reader) = (output.fileHandleForReading, Unchecked(self))
-        try process.runAlone()
+        try process.runSerialized()
         Thread.detachNewThread {
             var rest = Data()
             while case let data = handle.availableData, !data.isEmpty {
                 rest.append(data)
                 while let end = rest.firstIndex(of: UInt8(ascii: "\n")) {
-                    reader.member?.heard(rest[..<end])
+                    reader.member?.handleOutputLine(rest[..<end])
                     rest = Data(rest[(end + 1)...])
                 }
             }
-            reader.member?.failQuestions()
+            reader.member?.failPendingCommands()
         }
     }
 
@@ -76,17 +76,17 @@ final class MemberProcess: @unchecked Sendable {
 
     deinit { end() }
 
-    private func heard(_ data: Data) {
+    private func handleOutputLine(_ data: Data) {
         if let line = try? JSONDecoder().decode(Line.self, from: data) { return lines.withLock { $0.append(line) } }
         let words = String(decoding: data, as: UTF8.self).split(separator: " ").map(String.init)
         guard let id = words.first else { return }
-        questions.withLock { $0.open.removeValue(forKey: id) }?.resume(returning: Array(words.dropFirst()))
+        pendingCommands.withLock { $0.open.removeValue(forKey: id) }?.resume(returning: Array(words.dropFirst()))
     }
 
     /// Sends a command and returns the words of the response, or nil if the process exits first.
-    func ask(_ command: String) async -> [String]? {
+    func execute(_ command: String) async -> [String]? {
         await withCheckedContinuation { continuation in
-            let id = questions.withLock { questions -> String? in
+            let id = pendingCommands.withLock { questions -> String? in
                 if questions.isOver { return nil }
                 questions.asked += 1
                 let id = "#\(questions.asked)"
@@ -100,10 +100,10 @@ final class MemberProcess: @unchecked Sendable {
     }
 
     /// Whether the member has responded to all commands.
-    var isIdle: Bool { questions.withLock(\.open.isEmpty) }
+    var isIdle: Bool { pendingCommands.withLock(\.open.isEmpty) }
 
-    private func failQuestions() {
-        let open = questions.withLock { questions in
+    private func failPendingCommands() {
+        let open = pendingCommands.withLock { questions in
             questions.isOver = true
             defer { questions.open = [:] }
             return Array(questions.open.values)
@@ -147,7 +147,7 @@ final class MemberProcess: @unchecked Sendable {
 
     /// Kills the peer. This also works under `ip netns exec`, which replaces itself with the program that it runs.
     func end() {
-        defer { failQuestions() }
+        defer { failPendingCommands() }
         guard process.isRunning else { return }
         signal(SIGCONT)
         signal(SIGKILL)
@@ -162,13 +162,13 @@ extension Process {
     ///
     /// If two processes start concurrently, one can inherit the socket that Foundation uses to detect the other's exit. `waitUntilExit()`
     /// then waits for both, so a test that kills its members one by one would hang.
-    func runAlone() throws { try Self.launches.withLock { _ in try run() } }
+    func runSerialized() throws { try Self.launches.withLock { _ in try run() } }
 }
 
 /// The current time in seconds since 1970, which is the format that member processes print.
 var secondsNow: Double { Date().timeIntervalSince1970 }
 
-struct NotInTime: Error, CustomStringConvertible {
+struct TimeoutError: Error, CustomStringConvertible {
     let description: String
 }
 
@@ -179,7 +179,7 @@ func eventually(_ what: String, seconds: Int = 30, _ condition: () async throws 
         if try await condition() { return }
         try await Task.sleep(for: .milliseconds(10))
     }
-    throw NotInTime(description: "Timed out after \(seconds) s waiting until: \(what)")
+    throw TimeoutError(description: "Timed out after \(seconds) s waiting until: \(what)")
 }
 
 /// Starts a cluster of processes, waits until they all know each other, and runs `body`. The processes are killed before this returns.
@@ -190,12 +190,12 @@ func withMembers(_ count: Int, _ body: ([MemberProcess]) async throws -> Void) a
         members.append(try MemberProcess("m\(number)", seeds: members.first.map { [$0.address] } ?? []))
         if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
     }
-    try await expectOneView(members, "all members know each other")
+    try await expectConvergedViews(members, "all members know each other")
     try await body(members)
 }
 
 /// Waits until each member's view consists of exactly `members`.
-func expectOneView(_ members: [MemberProcess], _ what: String, seconds: Int = 30) async throws {
+func expectConvergedViews(_ members: [MemberProcess], _ what: String, seconds: Int = 30) async throws {
     try await eventually(what, seconds: seconds) {
         let ids = Set(members.map(\.id))
         return !ids.contains("") && members.allSatisfy { $0.others.union([$0.id]) == ids }

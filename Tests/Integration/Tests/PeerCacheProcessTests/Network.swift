@@ -5,7 +5,7 @@ import Synchronization
 /// This requires root, `ip` and `nft`.
 final class Network {
     /// The reason why this machine cannot create a network, or nil if it can.
-    static var obstacle: String? {
+    static var unavailabilityReason: String? {
         if getuid() != 0 { return "not root" }
         if !run("ip", "netns", "list") { return "ip is not available" }
         if !run("nft", "list", "ruleset") { return "nft is not available" }
@@ -21,27 +21,27 @@ final class Network {
     private let family: Family
     private static let made = Atomic<Int>(0)
     /// A unique part for names. It is short because interface names are limited to 15 characters.
-    private let mark = "\(getpid() % 100_000)x\(made.add(1, ordering: .relaxed).newValue)"
-    private var bridge: String { "pcb\(mark)" }
-    private var table: String { "pct\(mark)" }
+    private let uniqueSuffix = "\(getpid() % 100_000)x\(made.add(1, ordering: .relaxed).newValue)"
+    private var bridge: String { "pcb\(uniqueSuffix)" }
+    private var table: String { "pct\(uniqueSuffix)" }
 
     struct Failure: Error { let command: String }
 
     init(hosts count: Int, family: Family = .ipv4) throws {
         self.count = count
         self.family = family
-        try must("ip", "link", "add", bridge, "type", "bridge")
-        try must("ip", "link", "set", bridge, "up")
+        try runOrThrow("ip", "link", "add", bridge, "type", "bridge")
+        try runOrThrow("ip", "link", "set", bridge, "up")
         for host in 0..<count {
-            try must("ip", "netns", "add", namespace(host))
-            try must("ip", "link", "add", link(host), "type", "veth", "peer", "name", "eth0", "netns", namespace(host))
-            try must("ip", "link", "set", link(host), "master", bridge, "up")
-            try must("ip", "-n", namespace(host), "link", "set", "lo", "up")
+            try runOrThrow("ip", "netns", "add", namespace(host))
+            try runOrThrow("ip", "link", "add", link(host), "type", "veth", "peer", "name", "eth0", "netns", namespace(host))
+            try runOrThrow("ip", "link", "set", link(host), "master", bridge, "up")
+            try runOrThrow("ip", "-n", namespace(host), "link", "set", "lo", "up")
             switch family {
-            case .ipv4: try must("ip", "-n", namespace(host), "address", "add", "\(address(host))/24", "dev", "eth0")
-            case .ipv6: try must("ip", "-n", namespace(host), "address", "add", "\(address(host))/64", "dev", "eth0", "nodad")
+            case .ipv4: try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address(host))/24", "dev", "eth0")
+            case .ipv6: try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address(host))/64", "dev", "eth0", "nodad")
             }
-            try must("ip", "-n", namespace(host), "link", "set", "eth0", "up")
+            try runOrThrow("ip", "-n", namespace(host), "link", "set", "eth0", "up")
         }
     }
 
@@ -56,28 +56,28 @@ final class Network {
         Self.run("ip", "link", "del", bridge)
     }
 
-    func namespace(_ host: Int) -> String { "pc\(mark)n\(host)" }
+    func namespace(_ host: Int) -> String { "pc\(uniqueSuffix)n\(host)" }
     func address(_ host: Int) -> String { family == .ipv4 ? "10.77.0.\(host + 1)" : "fd77::\(host + 1)" }
     func endpoint(_ host: Int) -> String { family == .ipv4 ? "\(address(host)):7600" : "[\(address(host))]:7600" }
-    private func link(_ host: Int) -> String { "pc\(mark)v\(host)" }
+    private func link(_ host: Int) -> String { "pc\(uniqueSuffix)v\(host)" }
 
     /// Routes all other destinations to the bridge, where no host forwards them.
     func addDefaultRoute(_ host: Int) throws {
-        try must("ip", family == .ipv4 ? "-4" : "-6", "-n", namespace(host), "route", "add", "default", "dev", "eth0")
+        try runOrThrow("ip", family == .ipv4 ? "-4" : "-6", "-n", namespace(host), "route", "add", "default", "dev", "eth0")
     }
 
     /// Adds an IPv4 default route through an interface that is connected to no other host.
     func addIsolatedDefaultRoute(_ host: Int, from address: String) throws {
-        try must("ip", "-n", namespace(host), "link", "add", "eth1", "type", "veth", "peer", "name", "unused")
-        try must("ip", "-n", namespace(host), "address", "add", "\(address)/24", "dev", "eth1")
-        for link in ["eth1", "unused"] { try must("ip", "-n", namespace(host), "link", "set", link, "up") }
-        try must("ip", "-n", namespace(host), "route", "add", "default", "dev", "eth1")
+        try runOrThrow("ip", "-n", namespace(host), "link", "add", "eth1", "type", "veth", "peer", "name", "unused")
+        try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address)/24", "dev", "eth1")
+        for link in ["eth1", "unused"] { try runOrThrow("ip", "-n", namespace(host), "link", "set", link, "up") }
+        try runOrThrow("ip", "-n", namespace(host), "route", "add", "default", "dev", "eth1")
     }
 
     // MARK: Faults
 
     /// Disconnects a host without notifying its peers, or reconnects it.
-    func setLink(_ host: Int, up isUp: Bool) throws { try must("ip", "link", "set", link(host), isUp ? "up" : "down") }
+    func setLink(_ host: Int, up isUp: Bool) throws { try runOrThrow("ip", "link", "set", link(host), isUp ? "up" : "down") }
 
     /// Drops the given percentage of packets on every link.
     func lose(percent: Int) throws { try rules(["numgen random mod 100 < \(percent) drop"]) }
@@ -101,14 +101,14 @@ final class Network {
 
     private func rules(_ rules: [String]) throws {
         heal()
-        try must("nft", "add", "table", "bridge", table)
-        try must("nft", "add", "chain", "bridge", table, "forwarding", "{ type filter hook forward priority 0; }")
-        for rule in rules { try must("nft", "add", "rule", "bridge", table, "forwarding", rule) }
+        try runOrThrow("nft", "add", "table", "bridge", table)
+        try runOrThrow("nft", "add", "chain", "bridge", table, "forwarding", "{ type filter hook forward priority 0; }")
+        for rule in rules { try runOrThrow("nft", "add", "rule", "bridge", table, "forwarding", rule) }
     }
 
     // MARK: Commands
 
-    private func must(_ command: String...) throws {
+    private func runOrThrow(_ command: String...) throws {
         if !Self.run(command) { throw Failure(command: command.joined(separator: " ")) }
     }
 
@@ -120,7 +120,7 @@ final class Network {
         process.arguments = command
         process.standardOutput = FileHandle.nullDevice
         process.standardError = FileHandle.nullDevice
-        guard (try? process.runAlone()) != nil else { return false }
+        guard (try? process.runSerialized()) != nil else { return false }
         process.waitUntilExit()
         return process.terminationStatus == 0
     }

@@ -3,10 +3,10 @@ import Testing
 
 /// Tests five peers on separate hosts, for faults that cannot occur on loopback because the kernel always responds there. The tests can run
 /// in parallel.
-@Suite(.timeLimit(.minutes(5)), .enabled(if: Network.obstacle == nil, "\(Network.obstacle ?? "")"))
+@Suite(.timeLimit(.minutes(5)), .enabled(if: Network.unavailabilityReason == nil, "\(Network.unavailabilityReason ?? "")"))
 struct NetworkTests {
-    /// - Parameter areAsked: Whether the members also create caches and execute commands.
-    private func withHosts(areAsked: Bool = false, _ body: (Network, [MemberProcess]) async throws -> Void) async throws {
+    /// - Parameter hasCaches: Whether the members also create caches and execute commands.
+    private func withHosts(hasCaches: Bool = false, _ body: (Network, [MemberProcess]) async throws -> Void) async throws {
         let network = try Network(hosts: 5)
         var members: [MemberProcess] = []
         defer {
@@ -17,9 +17,9 @@ struct NetworkTests {
             members.append(
                 try MemberProcess(
                     "h\(host)", at: "\(network.address(host)):7600", seeds: host == 0 ? [] : ["\(network.address(0)):7600"],
-                    advertised: areAsked ? 0 : nil, namespace: network.namespace(host)))
+                    advertised: hasCaches ? 0 : nil, namespace: network.namespace(host)))
         }
-        try await expectOneView(members, "all members know each other")
+        try await expectConvergedViews(members, "all members know each other")
         try await body(network, members)
     }
 
@@ -33,12 +33,12 @@ struct NetworkTests {
         try await withHosts { network, members in
             let begin = secondsNow
             try network.setLink(4, up: false)
-            try await expectOneView(Array(members[..<4]), "the other members declare the host dead", seconds: 60)
+            try await expectConvergedViews(Array(members[..<4]), "the other members declare the host dead", seconds: 60)
             let times = members[..<4].compactMap { $0.time(of: "dead", members[4].id, after: begin) }.map { $0 - begin }.sorted()
             print("host disconnected: detected after \(times.map { String(format: "%.1f s", $0) })")
             try network.setLink(4, up: true)
             let back = secondsNow
-            try await expectOneView(members, "all members know each other again", seconds: 90)
+            try await expectConvergedViews(members, "all members know each other again", seconds: 90)
             print("host reconnected: views converged after \(String(format: "%.1f s", secondsNow - back))")
         }
     }
@@ -53,21 +53,21 @@ struct NetworkTests {
             try await Task.sleep(for: .seconds(25))
             #expect(deaths(members, after: begin).isEmpty)
             network.heal()
-            try await expectOneView(members, "the views converge")
+            try await expectConvergedViews(members, "the views converge")
         }
     }
 
     /// A replica that cannot reach a live owner misses the writes that other peers send to that owner.
     @Test func cutLinkLeavesNoStaleValues() async throws {
-        try await withHosts(areAsked: true) { network, members in
+        try await withHosts(hasCaches: true) { network, members in
             let keys = (0..<60).map { "fast-\($0)" }
             func write(_ value: String) async -> Bool {
-                for key in keys where await members[3].ask("set \(key) \(value)") != ["ok"] { return false }
+                for key in keys where await members[3].execute("set \(key) \(value)") != ["ok"] { return false }
                 return true
             }
             func read(at member: MemberProcess) async -> Set<String> {
                 await withTaskGroup(of: String.self) { group in
-                    for key in keys { group.addTask { await member.ask("get \(key)")?.last ?? "no answer" } }
+                    for key in keys { group.addTask { await member.execute("get \(key)")?.last ?? "no answer" } }
                     return await group.reduce(into: []) { $0.insert($1) }
                 }
             }
@@ -94,12 +94,12 @@ struct NetworkTests {
     @Test func partitionedClusterMergesAfterHealing() async throws {
         try await withHosts { network, members in
             try network.split(first: 2)
-            try await expectOneView(Array(members[..<2]), "the minority forms its own cluster", seconds: 60)
-            try await expectOneView(Array(members[2...]), "the majority forms its own cluster", seconds: 60)
+            try await expectConvergedViews(Array(members[..<2]), "the minority forms its own cluster", seconds: 60)
+            try await expectConvergedViews(Array(members[2...]), "the majority forms its own cluster", seconds: 60)
             try await Task.sleep(for: .seconds(5))
             network.heal()
             let begin = secondsNow
-            try await expectOneView(members, "the views converge after the partition", seconds: 90)
+            try await expectConvergedViews(members, "the views converge after the partition", seconds: 90)
             print("partition healed: views converged after \(String(format: "%.1f s", secondsNow - begin))")
         }
     }

@@ -21,7 +21,7 @@ final class NodeProcess: @unchecked Sendable {
         let output = Pipe(), reader = Unchecked(self)
         process.standardError = output
         process.standardOutput = FileHandle.nullDevice
-        try process.runAlone()
+        try process.runSerialized()
         let handle = output.fileHandleForReading
         Thread.detachNewThread {
             while case let data = handle.availableData, !data.isEmpty {

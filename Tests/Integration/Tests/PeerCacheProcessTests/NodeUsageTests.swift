@@ -10,7 +10,7 @@ struct NodeUsageTests {
         process.environment = ProcessInfo.processInfo.environment.merging(
             ["PEERCACHE_BIND": "nowhere", "PEERCACHE_MEMORY": "lots", "PEERCACHE_ZONE": ""]) { $1 }
         process.standardError = output
-        try process.runAlone()
+        try process.runSerialized()
         let text = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
         process.waitUntilExit()
         #expect(process.terminationStatus == 64)

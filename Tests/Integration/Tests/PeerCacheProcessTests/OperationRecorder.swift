@@ -34,7 +34,7 @@ final class OperationRecorder: Sendable {
     func forgetMisses() { misses.withLock { $0 = [:] } }
 
     /// Formats a key's history for a failure message. Times are in milliseconds since 1970, to match the members' output.
-    func story(of key: String) -> String {
+    func formattedHistory(of key: String) -> String {
         let shift = Int64(secondsNow * 1_000) - nanosecondsNow / 1_000_000
         let events = all[key, default: RegisterHistory()].events.map { ($0.start, $0.end, "\($0.action)") }
         let missed = misses.withLock { $0[key, default: []] }.map { ($0.start, $0.end, "miss at \($0.member)") }
@@ -50,7 +50,7 @@ final class OperationRecorder: Sendable {
     /// Reads a key and returns its value if the read was a hit.
     @discardableResult func get(_ key: String, at member: MemberProcess) async -> Int? {
         let start = nanosecondsNow
-        let answer = await member.ask("get \(key)")
+        let answer = await member.execute("get \(key)")
         let hit = answer?.first == "ok" ? answer?.last.flatMap { Int($0) } : nil
         if let hit { record(key, .read(hit), start, nanosecondsNow) }
         if answer == ["miss"] { misses.withLock { $0[key, default: []].append((start, nanosecondsNow, member.name)) } }
@@ -73,7 +73,7 @@ final class OperationRecorder: Sendable {
 
     private func write(_ key: String, _ value: Int?, _ command: String, at member: MemberProcess) async -> Bool {
         let start = nanosecondsNow
-        let answer = await member.ask(command)
+        let answer = await member.execute(command)
         count(value == nil ? "remove" : "set", answer)
         switch answer {
         case ["ok"]: record(key, .write(value), start, nanosecondsNow)

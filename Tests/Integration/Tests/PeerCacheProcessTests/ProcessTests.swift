@@ -21,7 +21,7 @@ import Testing
                 let begin = secondsNow
                 victim.end()
                 alive.removeAll { $0 === victim }
-                try await expectOneView(alive, "the survivors of \(victim.name) agree")
+                try await expectConvergedViews(alive, "the survivors of \(victim.name) agree")
                 report("kill -9 of \(victim.name)", alive.compactMap { $0.time(of: "dead", victim.id, after: begin) }, since: begin)
             }
             // No other member was ever declared dead.
@@ -38,7 +38,7 @@ import Testing
             members[1].signal(SIGKILL)
             members[5].signal(SIGKILL)
             let alive = members.filter { $0 !== members[1] && $0 !== members[5] }
-            try await expectOneView(alive, "the survivors agree")
+            try await expectConvergedViews(alive, "the survivors agree")
             for victim in [members[1], members[5]] {
                 report("kill -9 of two", alive.compactMap { $0.time(of: "dead", victim.id, after: begin) }, since: begin)
             }
@@ -70,7 +70,7 @@ import Testing
                 }
                 #expect(dead.ids.withLock { $0 } == Set(members.prefix(3).map(\.id)))
                 try await eventually("the observer counts the survivors", seconds: 30) { observer.snapshot().memberCount == 2 }
-                try await expectOneView(alive, "no view includes the observer")
+                try await expectConvergedViews(alive, "no view includes the observer")
             }
         }
     }
@@ -83,7 +83,7 @@ import Testing
             try await Task.sleep(for: .seconds(8))
             stopped.signal(SIGCONT)
             let begin = secondsNow
-            try await expectOneView(members, "the views converge again")
+            try await expectConvergedViews(members, "the views converge again")
             print("SIGSTOP for 8 s: views converged \(milliseconds(secondsNow - begin)) after SIGCONT")
             for line in members.flatMap(\.all) where line.kind == "dead" {
                 #expect(line.peer == stopped.id && line.detail != "crashed")
@@ -99,7 +99,7 @@ import Testing
             let begin = secondsNow
             members[2] = try MemberProcess("again", at: port, seeds: [members[0].address])
             defer { members[2].end() }
-            try await expectOneView(members, "the new process replaces the old one")
+            try await expectConvergedViews(members, "the new process replaces the old one")
             print("restart on the same port: views converged after \(milliseconds(secondsNow - begin))")
             #expect(members[2].id != old && members[2].address == port)
         }

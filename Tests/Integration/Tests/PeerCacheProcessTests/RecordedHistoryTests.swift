@@ -18,7 +18,7 @@ struct RecordedHistoryTests {
         print("recorded history: PEERCACHE_SEED=\(seed)")
         try await withChaos(seed) { cluster, recorder in
             try await withThrowingTaskGroup(of: Void.self) { group in
-                group.addTask { try await cluster.disturb(until: .now + .seconds(seconds), seed: seed) }
+                group.addTask { try await cluster.injectFaults(until: .now + .seconds(seconds), seed: seed) }
                 group.addTask {
                     for window in 0..<max(1, seconds / 4) {
                         let keys = (0..<3).map { "strict-\(window)-\($0)" }
@@ -40,7 +40,7 @@ struct RecordedHistoryTests {
             }
             // Only one process is killed at a time, so no acknowledged write may be lost.
             for key in recorder.lost {
-                let lines = ["\(key), PEERCACHE_SEED=\(seed)", recorder.story(of: key)] + cluster.faults + cluster.deaths
+                let lines = ["\(key), PEERCACHE_SEED=\(seed)", recorder.formattedHistory(of: key)] + cluster.faults + cluster.deaths
                 Issue.record("an acknowledged write was lost: \(lines.joined(separator: "\n"))")
             }
             for (key, history) in recorder.all.sorted(by: { $0.key < $1.key }) {

@@ -47,12 +47,12 @@ final class RedisServerProcess: @unchecked Sendable {
             [
                 "--port", "\(port)", "--bind", "127.0.0.1", "--dir", folder.path, "--save", "", "--loglevel", "warning", "--logfile", "log",
             ] + options
-        try process.runAlone()
+        try process.runSerialized()
         self.process = process
-        try await eventually("the Redis server answers") { (try? await ask("PING")) == .status("PONG") }
+        try await eventually("the Redis server answers") { (try? await execute("PING")) == .status("PONG") }
     }
 
-    func ask(_ words: String...) async throws -> RedisReply {
+    func execute(_ words: String...) async throws -> RedisReply {
         let connection = try await RedisConnection.open(
             RedisAddress(url), group: .singletonMultiThreadedEventLoopGroup, bytesMax: 1 << 20)
         defer { connection.close() }

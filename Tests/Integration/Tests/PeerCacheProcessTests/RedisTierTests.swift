@@ -51,7 +51,7 @@ import Testing
     }
 
     /// Breaks and then repairs the server under continuous load, and checks that no operation fails or returns a stale value.
-    private func expectCalm(
+    private func expectNoFailures(
         _ name: String, pause: Duration = .seconds(2), break breaks: (RedisServerProcess) async throws -> Void,
         mend: (RedisServerProcess) async throws -> Void
     ) async throws {
@@ -61,7 +61,7 @@ import Testing
             do {
                 func pass(_ time: Duration, _ what: String) async throws {
                     try await Task.sleep(for: time)
-                    print("\(name), \(what): \(source.takeFigures())")
+                    print("\(name), \(what): \(source.takeStatistics())")
                 }
                 try await pass(.seconds(1), "warming")
                 try await pass(.seconds(2), "before")
@@ -70,9 +70,9 @@ import Testing
                 try await mend(server)
                 try await expectUp(peers)
                 try await pass(.seconds(2), "two seconds after")
-                let hits = caches.map { $0.core.counters.value(.tierHits) }
+                let hits = caches.map { $0.untyped.counters.value(.tierHits) }
                 try await pass(.seconds(2), "later")
-                #expect(zip(caches, hits).contains { $0.core.counters.value(.tierHits) > $1 }, "there are no tier hits after recovery")
+                #expect(zip(caches, hits).contains { $0.untyped.counters.value(.tierHits) > $1 }, "there are no tier hits after recovery")
             } catch {
                 source.stop()
                 throw error
@@ -93,7 +93,7 @@ import Testing
     }
 
     @Test func cacheKeepsWorkingWhenServerIsKilled() async throws {
-        try await expectCalm("killed") {
+        try await expectNoFailures("killed") {
             $0.end()
         } mend: {
             try await $0.start()
@@ -101,7 +101,7 @@ import Testing
     }
 
     @Test func cacheKeepsWorkingWhenServerIsPaused() async throws {
-        try await expectCalm("paused") {
+        try await expectNoFailures("paused") {
             $0.signal(SIGSTOP)
         } mend: {
             $0.signal(SIGCONT)
@@ -110,18 +110,18 @@ import Testing
 
     /// With the default `noeviction` policy, a full server keeps its entries and rejects new ones.
     @Test func cacheKeepsWorkingWhenServerIsFull() async throws {
-        try await expectCalm("full") { server in
-            let answer = try await server.ask("CONFIG", "SET", "maxmemory", "1mb")
+        try await expectNoFailures("full") { server in
+            let answer = try await server.execute("CONFIG", "SET", "maxmemory", "1mb")
             #expect(answer == .status("OK"))
         } mend: { server in
-            let answer = try await server.ask("CONFIG", "SET", "maxmemory", "0")
+            let answer = try await server.execute("CONFIG", "SET", "maxmemory", "0")
             #expect(answer == .status("OK"))
         }
     }
 
     @Test func restoringOldSnapshotCausesNoStaleReads() async throws {
-        try await expectCalm("restored") { server in
-            let answer = try await server.ask("SAVE")
+        try await expectNoFailures("restored") { server in
+            let answer = try await server.execute("SAVE")
             #expect(answer == .status("OK"))
         } mend: { server in
             server.end()
@@ -147,7 +147,7 @@ import Testing
                 }
             }
             // The watermark key may have been evicted during the last writes.
-            try await eventually("the watermark key exists") { try await server.ask("EXISTS", watermarkKey) == .integer(1) }
+            try await eventually("the watermark key exists") { try await server.execute("EXISTS", watermarkKey) == .integer(1) }
         }
         try await withCache { cache in
             var found = 0
@@ -161,14 +161,14 @@ import Testing
     @Test func failoverDoesNotRestoreOverwrittenValue() async throws {
         let first = try await RedisServerProcess(), second = try await RedisServerProcess(), source = VersionedSource(keys: 1)
         func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
-            #expect(try await replica.ask("REPLICAOF", "127.0.0.1", "\(primary.port)") == .status("OK"))
+            #expect(try await replica.execute("REPLICAOF", "127.0.0.1", "\(primary.port)") == .status("OK"))
             try await eventually("the replica is in sync") {
-                guard case .bytes(let info) = try await replica.ask("INFO", "replication") else { return false }
+                guard case .bytes(let info) = try await replica.execute("INFO", "replication") else { return false }
                 return String(decoding: info, as: UTF8.self).contains("master_link_status:up")
             }
         }
         func promote(_ server: RedisServerProcess) async throws {
-            #expect(try await server.ask("REPLICAOF", "NO", "ONE") == .status("OK"))
+            #expect(try await server.execute("REPLICAOF", "NO", "ONE") == .status("OK"))
         }
         func withCache(_ body: (Cache<Int, String>) async throws -> Void) async throws {
             try await withPeers(1, first, source) { peers, _ in
@@ -198,10 +198,10 @@ import Testing
         let entry = TierEntry(
             key: Array("peercache:1:a:b".utf8), value: TierRecord(Stamp(clock: 1, origin: 1), .removal).bytes, lifetime: nil)
         _ = try await store.connect()
-        #expect(try await server.ask("CONFIG", "SET", "min-replicas-to-write", "1") == .status("OK"))
-        let unwritten = await #expect(throws: RedisTierStore.Problem.self) { try await store.write([entry]) }
+        #expect(try await server.execute("CONFIG", "SET", "min-replicas-to-write", "1") == .status("OK"))
+        let unwritten = await #expect(throws: RedisTierStore.ServerError.self) { try await store.write([entry]) }
         #expect(unwritten?.description.contains("NOREPLICAS") == true)
-        let refused = await #expect(throws: RedisTierStore.Problem.self) { try await store.connect() }
+        let refused = await #expect(throws: RedisTierStore.ServerError.self) { try await store.connect() }
         #expect(refused?.description.contains("NOREPLICAS") == true)
     }
 
@@ -211,11 +211,11 @@ import Testing
         let store = RedisTierStore(
             try RedisAddress(server.url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20,
             logger: Logger(label: "test"))
-        let problem = await #expect(throws: RedisTierStore.Problem.self) { try await store.connect() }
+        let problem = await #expect(throws: RedisTierStore.ServerError.self) { try await store.connect() }
         #expect(problem?.description.lowercased().contains("cluster") == true)
-        #expect(try await server.ask("CLUSTER", "ADDSLOTSRANGE", "0", "16383") == .status("OK"))
+        #expect(try await server.execute("CLUSTER", "ADDSLOTSRANGE", "0", "16383") == .status("OK"))
         try await eventually("the cluster state is ok") {
-            guard case .bytes(let info) = try await server.ask("CLUSTER", "INFO") else { return false }
+            guard case .bytes(let info) = try await server.execute("CLUSTER", "INFO") else { return false }
             return String(decoding: info, as: UTF8.self).contains("cluster_state:ok")
         }
         try await checkTierStore(store)
@@ -264,7 +264,7 @@ import Testing
     @Test func authenticatesWithCredentialsFromURL() async throws {
         let server = try await RedisServerProcess()
         #expect(
-            try await server.ask(
+            try await server.execute(
                 "ACL", "SETUSER", "peers", "on", ">p@ss", "~peercache:1:*", "+select", "+info", "+getrange", "+set", "+del",
                 "+evalsha", "+script|load") == .status("OK"))
         func store(_ login: String) throws -> RedisTierStore {
@@ -273,10 +273,10 @@ import Testing
                 try RedisAddress(url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20, logger: Logger(label: "test"))
         }
         try await checkTierStore(try store("peers:p%40ss@"))
-        let wrong = await #expect(throws: RedisTierStore.Problem.self) { try await store("peers:other@").connect() }
+        let wrong = await #expect(throws: RedisTierStore.ServerError.self) { try await store("peers:other@").connect() }
         #expect(try #require(wrong).description.contains("WRONGPASS"))
-        #expect(try await server.ask("CONFIG", "SET", "requirepass", "secret") == .status("OK"))
-        let missing = await #expect(throws: RedisTierStore.Problem.self) { try await store("").connect() }
+        #expect(try await server.execute("CONFIG", "SET", "requirepass", "secret") == .status("OK"))
+        let missing = await #expect(throws: RedisTierStore.ServerError.self) { try await store("").connect() }
         #expect(try #require(missing).description.contains("redis://:password@host"))
         try await checkTierStore(try store(":secret@"))
     }

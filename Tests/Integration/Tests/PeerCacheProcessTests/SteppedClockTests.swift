@@ -6,12 +6,12 @@ import Testing
 @Suite(.serialized, .timeLimit(.minutes(3))) struct SteppedClockTests {
     private static let hour: Int64 = 3600
 
-    private func eachServesTheOthers(_ members: [MemberProcess], _ round: String) async throws {
+    private func expectWritesVisibleEverywhere(_ members: [MemberProcess], _ round: String) async throws {
         for (number, writer) in members.enumerated() {
             let key = "fast-\(round)-\(number)"
-            #expect(await writer.ask("set \(key) \(round)") == ["ok"], "\(writer.name), \(round)")
+            #expect(await writer.execute("set \(key) \(round)") == ["ok"], "\(writer.name), \(round)")
             for reader in members {
-                #expect(await reader.ask("get \(key)") == ["ok", round], "\(writer.name) to \(reader.name), \(round)")
+                #expect(await reader.execute("get \(key)") == ["ok", round], "\(writer.name) to \(reader.name), \(round)")
             }
         }
     }
@@ -26,22 +26,22 @@ import Testing
         }
         try await eventually("three peers with different clocks are one cluster") {
             // The absence of further words means that the member is ready.
-            for member in members { if await member.ask("state") != ["ok", "3", "0"] { return false } }
+            for member in members { if await member.execute("state") != ["ok", "3", "0"] { return false } }
             return true
         }
-        try await eachServesTheOthers(members, "begun")
+        try await expectWritesVisibleEverywhere(members, "begun")
         for step in [-Self.hour, 5 * Self.hour, 30, 0] {
-            for member in members { #expect(await member.ask("set short-\(member.name) \(step)") == ["ok"]) }
+            for member in members { #expect(await member.execute("set short-\(member.name) \(step)") == ["ok"]) }
             let written = ContinuousClock.now
             for clock in clocks { try clock.set(wallSeconds: step) }
             for member in members {
-                let found = await member.ask("get short-\(member.name)")
+                let found = await member.execute("get short-\(member.name)")
                 // On a slow machine, the three-second TTL may already have passed.
                 if ContinuousClock.now - written < .seconds(2) { #expect(found == ["ok", "\(step)"], "\(member.name) at \(step) s") }
             }
-            try await eachServesTheOthers(members, "at\(step)")
+            try await expectWritesVisibleEverywhere(members, "at\(step)")
             try await Task.sleep(until: written + .seconds(4), clock: .continuous)
-            for member in members { #expect(await member.ask("get short-\(member.name)") == ["miss"], "\(member.name) at \(step) s") }
+            for member in members { #expect(await member.execute("get short-\(member.name)") == ["miss"], "\(member.name) at \(step) s") }
         }
         for member in members {
             #expect(!member.all.contains { ["suspected", "dead"].contains($0.kind) }, "\(member.name): \(member.all)")
@@ -56,11 +56,11 @@ import Testing
         try await eventually("a value expires early after a suspension") {
             number += 1
             let written = ContinuousClock.now
-            #expect(await member.ask("set short-\(number) v") == ["ok"])
-            guard await member.ask("get short-\(number)") == ["ok", "v"] else { return false }
+            #expect(await member.execute("set short-\(number) v") == ["ok"])
+            guard await member.execute("get short-\(number)") == ["ok", "v"] else { return false }
             try? clock.set(suspendedSeconds: Int64(number) * Self.hour)
             while ContinuousClock.now - written < .seconds(2) {
-                if await member.ask("get short-\(number)") == ["miss"] { return true }
+                if await member.execute("get short-\(number)") == ["miss"] { return true }
                 try? await Task.sleep(for: .milliseconds(20))
             }
             return false

@@ -12,14 +12,14 @@ import Testing
             members.append(try MemberProcess("s\(number)", seeds: members.first.map { [$0.address] } ?? [], advertised: 0))
             if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
         }
-        try await expectOneView(members, "all members know each other")
+        try await expectConvergedViews(members, "all members know each other")
         try await body(members)
     }
 
     /// Writes all keys concurrently and returns those whose write was acknowledged.
     private func write(_ value: String, at member: MemberProcess) async -> Set<String> {
         await withTaskGroup(of: String?.self) { group in
-            for key in keys { group.addTask { await member.ask("set \(key) \(value)") == ["ok"] ? key : nil } }
+            for key in keys { group.addTask { await member.execute("set \(key) \(value)") == ["ok"] ? key : nil } }
             return await group.reduce(into: []) { if let key = $1 { $0.insert(key) } }
         }
     }
@@ -27,7 +27,7 @@ import Testing
     /// Reads all keys concurrently and returns the distinct values. A miss appears as `miss`.
     private func read(at member: MemberProcess) async -> Set<String> {
         await withTaskGroup(of: String.self) { group in
-            for key in keys { group.addTask { await member.ask("get \(key)")?.last ?? "no answer" } }
+            for key in keys { group.addTask { await member.execute("get \(key)")?.last ?? "no answer" } }
             return await group.reduce(into: []) { $0.insert($1) }
         }
     }
@@ -35,7 +35,7 @@ import Testing
     @Test func onlyTheFirstReadsWaitForAStoppedOwner() async throws {
         try await withCaches { members in
             for member in members {
-                try await eventually("the member is ready", seconds: 60) { await member.ask("state") == ["ok", "3", "0"] }
+                try await eventually("the member is ready", seconds: 60) { await member.execute("state") == ["ok", "3", "0"] }
             }
             try await eventually("all keys are replicated") { await write("v", at: members[0]).count == keys.count }
             members[0].signal(SIGSTOP)
@@ -59,7 +59,7 @@ import Testing
             }
             try await eventually("the last value is written to all keys") { await write("v3", at: members[2]).count == keys.count }
             members[0].signal(SIGCONT)
-            try await expectOneView(members, "the owner rejoins")
+            try await expectConvergedViews(members, "the owner rejoins")
             print("stopped owner: \(unanswered.count) of \(keys.count) writes not acknowledged")
             // The resumed owner may serve its old values until it learns that it was declared dead.
             for member in members {

@@ -15,8 +15,8 @@ struct TagUpgradeTests {
         for writer in members.prefix(2) {
             for remover in members.prefix(2) {
                 for key in Self.keys {
-                    #expect(await writer.ask("tag \(key) v 7") == ["ok"])
-                    #expect(await writer.ask("set \(key)-other 1") == ["ok"])
+                    #expect(await writer.execute("tag \(key) v 7") == ["ok"])
+                    #expect(await writer.execute("set \(key)-other 1") == ["ok"])
                 }
                 await expectAll(Self.keys, ["ok", "v"], at: members)
                 try await remove("t6", by: remover)
@@ -24,7 +24,7 @@ struct TagUpgradeTests {
                 await expectAll(Self.keys.map { "\($0)-other" }, ["ok", "1"], at: members)
             }
         }
-        #expect(await members[1].ask("tag fast0 v 8") == ["failed", "incompatibleCache"])
+        #expect(await members[1].execute("tag fast0 v 8") == ["failed", "incompatibleCache"])
     }
 
     /// A peer of the released revision must not keep a value if it cannot store all of the value's tags.
@@ -33,23 +33,23 @@ struct TagUpgradeTests {
         defer { for member in members { member.end() } }
         for _ in 0..<3 { try await start("peercache-member", in: &members) }
         for key in Self.keys {
-            #expect(await members[0].ask("tag \(key) v 100") == ["ok"])
-            #expect(await members[0].ask("tag \(key)-few v 7") == ["ok"])
+            #expect(await members[0].execute("tag \(key) v 100") == ["ok"])
+            #expect(await members[0].execute("tag \(key)-few v 7") == ["ok"])
         }
         try await start("peercache-member-released", in: &members)
-        for key in Self.keys { #expect([["ok", "v"], ["miss"]].contains(await members[3].ask("get \(key)"))) }
+        for key in Self.keys { #expect([["ok", "v"], ["miss"]].contains(await members[3].execute("get \(key)"))) }
         try await remove("t99", by: members[3])
         await expectAll(Self.keys, ["miss"], at: members)
         await expectAll(Self.keys.map { "\($0)-few" }, ["ok", "v"], at: members)
     }
 
     private func remove(_ tag: String, by member: MemberProcess) async throws {
-        for cache in ["fast", "near", "strict"] { #expect(await member.ask("untag \(cache) \(tag)") == ["ok"]) }
+        for cache in ["fast", "near", "strict"] { #expect(await member.execute("untag \(cache) \(tag)") == ["ok"]) }
     }
 
     private func expectAll(_ keys: [String], _ answer: [String], at members: [MemberProcess]) async {
         for member in members {
-            for key in keys { #expect(await member.ask("get \(key)") == answer, "\(key) at \(member.name)") }
+            for key in keys { #expect(await member.execute("get \(key)") == answer, "\(key) at \(member.name)") }
         }
     }
 
@@ -62,7 +62,7 @@ struct TagUpgradeTests {
         guard members.count >= 3 else { return }
         let ready = ["ok", "\(members.count)", "0"]
         for member in members {
-            try await eventually("\(member.name) is ready", seconds: 90) { await member.ask("state")?.starts(with: ready) == true }
+            try await eventually("\(member.name) is ready", seconds: 90) { await member.execute("state")?.starts(with: ready) == true }
         }
     }
 }

@@ -55,7 +55,7 @@ final class UpgradeLoad: Sendable {
     }
 
     private func ask(_ command: String, _ kind: Kind, at member: MemberProcess) async -> [String]? {
-        let begin = ContinuousClock.now, answer = await member.ask(command), took = ContinuousClock.now - begin
+        let begin = ContinuousClock.now, answer = await member.execute(command), took = ContinuousClock.now - begin
         state.withLock { $0.longest[kind] = max($0.longest[kind] ?? .zero, took) }
         return answer
     }

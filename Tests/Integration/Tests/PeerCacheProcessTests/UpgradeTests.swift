@@ -112,10 +112,10 @@ struct UpgradeTests {
                 // A joining peer of the released revision may fetch its slots one at a time, which takes over a minute in a debug build
                 // under load.
                 try await eventually("\(member.name) is ready", seconds: 180) {
-                    state = await member.ask("state")
+                    state = await member.execute("state")
                     return state == ["ok", "\(members.count)", "0"]
                 }
-            } catch let error as NotInTime { throw NotInTime(description: "\(error): \(state ?? ["no answer"])") }
+            } catch let error as TimeoutError { throw TimeoutError(description: "\(error): \(state ?? ["no answer"])") }
         }
     }
 }

@@ -5,7 +5,7 @@ import PeerCacheCore
 /// A versioned data source and load generator for the tier tests. It writes or removes a key after each change, and checks that no read
 /// returns a stale version.
 final class VersionedSource: Sendable {
-    struct Figures: Sendable {
+    struct Statistics: Sendable {
         var reads: [Duration] = []
         var writes: [Duration] = []
         var loads = 0
@@ -14,7 +14,7 @@ final class VersionedSource: Sendable {
         var current: [Int]
         /// The latest acknowledged version of each key. A read that starts now must not return an older one.
         var confirmed: [Int]
-        var figures = Figures()
+        var figures = Statistics()
         /// Descriptions of stale reads and thrown errors.
         var mistakes: [String] = []
         var isOver = false
@@ -84,9 +84,9 @@ final class VersionedSource: Sendable {
     func stop() { state.withLock { $0.isOver = true } }
 
     /// Returns the figures that were collected since the previous call.
-    func takeFigures() -> Figures {
+    func takeStatistics() -> Statistics {
         state.withLock { state in
-            defer { state.figures = Figures() }
+            defer { state.figures = Statistics() }
             return state.figures
         }
     }
@@ -94,7 +94,7 @@ final class VersionedSource: Sendable {
     var mistakes: [String] { state.withLock { $0.mistakes } }
 }
 
-extension VersionedSource.Figures: CustomStringConvertible {
+extension VersionedSource.Statistics: CustomStringConvertible {
     var description: String {
         func text(_ times: [Duration]) -> String {
             let sorted = times.sorted()

@@ -1,0 +1,73 @@
+import Foundation
+
+/// One run of the demo. It starts the shops, the traffic and the live table, and then runs the checks in sequence.
+struct DemoRun: Sendable {
+    static let checks: [any Check] = [
+        CheckSingleFlight(), CheckUpdate(), CheckTwoWriters(), CheckKill(), CheckJoin(), CheckStop(), CheckOutage(), CheckPause(),
+    ]
+
+    private let screen: Screen
+    private let report: Report
+    private let shops: Shops
+    private let stage: CheckEnvironment
+    private let requestsPerSecond: Int
+    private let warmUp: Duration
+
+    /// The shop's 20,000 products are split in two. The traffic uses most of them, and the rest stay uncached until a check needs them.
+    private static let trafficProducts = 1...18_000
+    private static let checkProducts = 18_001...20_000
+
+    init(demo: Demo, folder: String, screen: Screen, report: Report) {
+        self.screen = screen
+        self.report = report
+        requestsPerSecond = demo.rate
+        warmUp = .seconds(min(8, max(2, (demo.seconds - 25) / 4)))
+        let own = Bundle.main.executableURL ?? URL(filePath: CommandLine.arguments[0])
+        let settings = ShopProcess.Settings(
+            executable: own.resolvingSymlinksInPath().deletingLastPathComponent().appending(path: "shop").path,
+            database: folder + "/shop.sqlite", logFolder: folder, cluster: "demo-\(UUID().uuidString.prefix(8))",
+            secret: UUID().uuidString)
+        let traffic = Traffic(
+            zipf: Zipf(ids: Self.trafficProducts, exponent: demo.zipf, seed: demo.seed), seed: demo.seed,
+            requestsPerSecond: demo.rate, callersPerShop: demo.callers)
+        shops = Shops(settings: settings, traffic: traffic)
+        stage = CheckEnvironment(shops: shops, freeProducts: Self.checkProducts)
+    }
+
+    /// Runs the demo and returns once all shop processes have exited. Throws if the cluster does not form.
+    func run() async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            defer { group.cancelAll() }
+            group.addTask { await shops.run() }
+            screen.say("Starting three instances that share one database …")
+            _ = try await shops.start(3)
+            let formed = try await shops.waitForCluster(timeout: .seconds(60))
+            screen.say("Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Background traffic: \(requestsPerSecond) requests/s.")
+            let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
+            screen.say("Admin pages: \(pages.joined(separator: "  "))")
+            screen.say(LiveTable.legend)
+
+            group.addTask {
+                var table = LiveTable(shops: shops, screen: screen)
+                await table.run()
+            }
+            try await Task.sleep(for: warmUp)
+            for check in Self.checks {
+                screen.say("Next: (\(check.letter)) \(check.name) …")
+                report.add(try await result(of: check))
+            }
+        }
+    }
+
+    /// Runs one check and turns its errors into a failed result. Throws only on cancellation, in which case the check has no result.
+    private func result(of check: any Check) async throws -> CheckResult {
+        do {
+            let outcome = try await check.run(stage)
+            return CheckResult(
+                check: check.letter, name: check.name, passed: outcome.passed, detail: outcome.detail, figures: outcome.figures)
+        } catch {
+            try Task.checkCancellation()
+            return CheckResult(check: check.letter, name: check.name, passed: false, detail: "\(error)", figures: [:])
+        }
+    }
+}

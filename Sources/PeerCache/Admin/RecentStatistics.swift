@@ -1,0 +1,295 @@
+internal import PeerCacheEngine
+internal import PeerCacheAdmin
+internal import PeerCacheRegions
+
+#if canImport(FoundationEssentials)
+internal import FoundationEssentials
+#else
+internal import Foundation
+#endif
+
+/// Samples the peer's counters every ten seconds, so that the admin page can show the activity of the last minute.
+final class RecentStatistics: Sendable {
+    private struct Sample: Sendable {
+        var nanoseconds: Int64
+        /// The totals of each cache, in registration order.
+        var caches: [CacheTotals] = []
+        var delays = [UInt64](repeating: 0, count: DurationBuckets.delays.labels.count)
+        var processorSeconds = 0.0
+        var evictions = 0
+        var missRatioEstimate = MissRatioEstimate()
+
+        init(_ figures: PeerStatistics) {
+            nanoseconds = ClusterClock.monotonicNanoseconds
+            caches = figures.caches.map(CacheTotals.init)
+            delays = figures.loopDelays.counts
+            processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
+            evictions = figures.memory.evictions
+            missRatioEstimate = figures.missRatioEstimate
+        }
+    }
+
+    private struct State {
+        /// The samples, oldest first.
+        var samples: [Sample] = []
+        var readTrend: [UInt64] = []
+        var loadTrend: [UInt64] = []
+        /// The time since which loads have been failing, by cache index. A ten-second interval in which all loads succeed resets it.
+        var failingSince: [Int: Int64] = [:]
+        /// The time since which reads have been slower than loads in every one-minute window, by cache index.
+        var slowerThanLoaderSince: [Int: Int64] = [:]
+        var began: Int64?
+        var digest: (value: UInt64, since: Int64)?
+        var cachedJSON: (bytes: [UInt8], nanoseconds: Int64)?
+    }
+    private let state = Lock(State())
+    private static let samplesMax = 7
+    private let configuration: CachePeerConfiguration
+    private let hotKeys: HotKeys
+    private let redisPorts: RedisPortMonitor
+
+    init(_ configuration: CachePeerConfiguration, hotKeys: HotKeys, redisPorts: RedisPortMonitor) {
+        (self.configuration, self.hotKeys, self.redisPorts) = (configuration, hotKeys, redisPorts)
+    }
+    /// Returns the last minute's hit ratio and the estimates for half and double the memory, or nil if there were no reads.
+    func hitRatios(_ figures: PeerStatistics) -> HitRatios? {
+        let now = Sample(figures), before = state.withLock { $0.samples.first }
+        let deltas = now.caches.enumerated().map { index, cache in
+            cache.since(before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil })
+        }
+        let reads = deltas.reduce(0.0) { $0 + Double($1.readCount) }
+        return HitRatios(
+            reads: reads, hits: reads - deltas.reduce(0.0) { $0 + Double(max($1.loadCount, $1.missCount)) },
+            lost: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? 0),
+            gained: now.missRatioEstimate.gainedByDouble - (before?.missRatioEstimate.gainedByDouble ?? 0))
+    }
+
+    /// Records a sample. Called every ten seconds.
+    func recordSample(_ figures: PeerStatistics) {
+        hotKeys.decay()
+        let sample = Sample(figures)
+        state.withLock { state in
+            state.began = state.began ?? sample.nanoseconds
+            Self.trackDigest(figures.routing.digest, sample.nanoseconds, &state)
+            if let last = state.samples.last {
+                let deltas = sample.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
+                state.readTrend.append(deltas.reduce(0) { $0 + $1.readCount })
+                state.loadTrend.append(deltas.reduce(0) { $0 + $1.loadCount })
+                state.readTrend = state.readTrend.suffix(PeerStatus.trendMax)
+                state.loadTrend = state.loadTrend.suffix(PeerStatus.trendMax)
+                for (index, delta) in deltas.enumerated() where delta.loadCount > 0 {
+                    state.failingSince[index] = delta.loadErrorCount == 0 ? nil : state.failingSince[index] ?? last.nanoseconds
+                }
+            }
+            if let first = state.samples.first {
+                for (index, totals) in sample.caches.enumerated() {
+                    let delta = totals.since(first.caches.indices.contains(index) ? first.caches[index] : nil)
+                    state.slowerThanLoaderSince[index] = delta.isUseless ? state.slowerThanLoaderSince[index] ?? sample.nanoseconds : nil
+                }
+            }
+            state.samples.append(sample)
+            if state.samples.count > Self.samplesMax { state.samples.removeFirst() }
+        }
+    }
+
+    private static func trackDigest(_ digest: UInt64, _ now: Int64, _ state: inout State) {
+        if state.digest?.value != digest { state.digest = (digest, now) }
+    }
+
+    /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
+    func json(_ figures: @autoclosure () -> PeerStatistics) -> [UInt8]? {
+        let now = ClusterClock.monotonicNanoseconds
+        if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < 1_000_000_000 { return cached.bytes }
+        var status = status(figures())
+        guard var data = try? JSONEncoder().encode(status) else { return nil }
+        if data.count > WireLimits.chunkBytes {  // Possible with maximum-length names in which JSON escapes every character.
+            (status.cachesLeftOut, status.caches) = (status.cachesLeftOut + status.caches.count, [])
+            guard let shorter = try? JSONEncoder().encode(status) else { return nil }
+            data = shorter
+        }
+        let bytes = [UInt8](data)
+        state.withLock { $0.cachedJSON = (bytes, now) }
+        return bytes
+    }
+
+    func status(_ figures: PeerStatistics) -> PeerStatus {
+        let now = Sample(figures), routing = figures.routing
+        let (before, began, digestSince, failing, useless, readTrend, loadTrend) = state.withLock { state in
+            Self.trackDigest(routing.digest, now.nanoseconds, &state)
+            return (
+                state.samples.first, state.began ?? now.nanoseconds, state.digest?.since ?? now.nanoseconds, state.failingSince,
+                state.slowerThanLoaderSince,
+                state.readTrend, state.loadTrend
+            )
+        }
+        let window = max(1, Double(now.nanoseconds - (before?.nanoseconds ?? now.nanoseconds)) / 1_000_000_000)
+        let record = routing.view?.member(routing.me)?.record
+        let memory = figures.memory, slots = figures.slots
+        let caches = figures.caches.enumerated().map { index, cache in
+            let totals = index < now.caches.count ? now.caches[index] : CacheTotals(cache)
+            return PeerStatus.Cache(
+                cache, totals, since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
+                failingSeconds: failing[index].map { Int((now.nanoseconds - $0) / 1_000_000_000) },
+                slowerThanLoaderSeconds: useless[index].map { Int((now.nanoseconds - $0) / 1_000_000_000) })
+        }
+        let chosen =
+            caches.count <= PeerStatus.cachesMax
+            ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(PeerStatus.cachesMax))
+        return PeerStatus(
+            id: routing.me.description, name: configuration.identity.name, zone: configuration.identity.zone,
+            address: record?.address.description ?? "", seconds: Int((now.nanoseconds - began) / 1_000_000_000),
+            reasons: figures.reasons, digest: String(routing.digest, radix: 16),
+            digestSeconds: Int((now.nanoseconds - digestSince) / 1_000_000_000),
+            ownedSlots: routing.myIndex.map { routing.placement.slotCounts(rank: 0)[$0] } ?? 0,
+            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: figures.nonVotingSlots,
+            storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: figures.nearEntries,
+            connections: figures.links.count, plainConnections: figures.plainConnections, loadersRunning: figures.loadersRunning,
+            regions: figures.regions.map(PeerStatus.Region.init),
+            residentBytes: ProcessStatistics.resident,
+            window: window,
+            processor: before.map { (now.processorSeconds - $0.processorSeconds) / window },
+            loopDelay: zip(now.delays, before?.delays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
+            evictions: UInt64(max(0, now.evictions - (before?.evictions ?? now.evictions))),
+            caches: chosen, cachesLeftOut: caches.count - chosen.count, hotKeys: topKeys(figures, window: window), readTrend: readTrend,
+            loadTrend: loadTrend,
+            hitsLostByHalf: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? now.missRatioEstimate.lostByHalf),
+            hitsGainedByDouble: now.missRatioEstimate.gainedByDouble
+                - (before?.missRatioEstimate.gainedByDouble ?? now.missRatioEstimate.gainedByDouble),
+            unconfirmedRemovals: figures.pendingRemovals, settings: PeerStatus.Settings(configuration),
+            redisClients: redisPorts.recent)
+    }
+
+    private func topKeys(_ figures: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
+        // At a steady rate, a count with a half-life of 30 s equals the reads of 30 s / ln 2 = 43.3 s. A peer that started more recently
+        // has counted for a shorter time.
+        let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
+        return hotKeys.top(20).compactMap { key, share, reads in
+            guard let cache = figures.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
+            return PeerStatus.HotKey(
+                cache: cache.name, key: Self.describe(key: key.bytes, of: cache.types), share: share, readsPerSecond: reads / seconds)
+        }
+    }
+
+    /// Formats a key for display. Uses the cache's key type if it is known, and otherwise guesses the type from the bytes.
+    static func describe(key bytes: [UInt8], of types: CacheTypes) -> String {
+        let number = bytes.count == 8 ? bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) } : nil
+        if types.key == "Swift.Int", let number { return "\(Int64(bitPattern: number))" }
+        if types.key == "Swift.UInt64", let number { return "\(number)" }
+        if let text = String(validating: bytes, as: UTF8.self), text.isPrintable {
+            let shown = text.unicodeScalars.map { $0.value < 0x20 ? $0.escaped(asASCII: true) : String($0) }.joined()
+            return shown.count > 64 ? shown.prefix(63) + "…" : shown
+        }
+        if let number, number < 1 << 48 { return "\(number)" }
+        let digits = bytes.prefix(32).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+        if bytes.count == 16 {
+            return [digits[0..<4], digits[4..<6], digits[6..<8], digits[8..<10], digits[10..<16]].map { $0.joined() }.joined(separator: "-")
+        }
+        return "0x" + digits.joined() + (bytes.count > 32 ? "…" : "")
+    }
+}
+
+/// A sample of one cache's counters and latency histograms.
+private struct CacheTotals: Sendable {
+    static let counters: [CacheCounter] = [
+        .nearHits, .ownHits, .peerHits, .missedUntold, .loads, .loadErrors, .loadsRefused, .sets, .removes,
+    ]
+    var counts = [UInt64](repeating: 0, count: Self.counters.count)
+    var reads = [UInt64](repeating: 0, count: DurationBuckets.calls.labels.count)
+    var loaders = [UInt64](repeating: 0, count: DurationBuckets.loads.labels.count)
+    var evictions: UInt64
+    /// The total durations of the reads that missed the near cache, and of the loader calls.
+    var readNanoseconds: UInt64
+    var loadNanoseconds: UInt64
+
+    init(_ cache: UntypedCache) {
+        counts = Self.counters.map(cache.counters.value)
+        counts[3] = cache.counters.misses
+        evictions = UInt64(max(0, cache.store.evictions(of: cache.index)))
+        let gets = cache.metrics.operations.reading(.get), loads = cache.metrics.loadDuration.durations.reading(.all)
+        (reads, readNanoseconds) = (gets.counts, gets.nanoseconds)
+        (loaders, loadNanoseconds) = (loads.counts, loads.nanoseconds)
+    }
+
+    func since(_ before: CacheTotals?) -> CacheTotals {
+        guard let before else { return self }
+        var delta = self
+        for index in counts.indices { delta.counts[index] &-= before.counts[index] }
+        for index in reads.indices { delta.reads[index] &-= before.reads[index] }
+        for index in loaders.indices { delta.loaders[index] &-= before.loaders[index] }
+        delta.evictions &-= before.evictions
+        delta.readNanoseconds &-= before.readNanoseconds
+        delta.loadNanoseconds &-= before.loadNanoseconds
+        return delta
+    }
+    /// The total of near-cache hits, local hits, peer hits and misses.
+    var readCount: UInt64 { counts[0] + counts[1] + counts[2] + counts[3] }
+    var missCount: UInt64 { counts[3] }
+    var loadCount: UInt64 { counts[4] }
+    var loadErrorCount: UInt64 { counts[5] }
+    /// Whether the average read took longer than the average load.
+    var isUseless: Bool {
+        readCount > 0 && loadCount > 0
+            && PeerStatus.Cache.Costs.isUseless(
+                read: Double(readNanoseconds) / Double(readCount), load: Double(loadNanoseconds) / Double(loadCount))
+    }
+}
+
+extension PeerStatus.Cache {
+    /// - Parameters:
+    ///   - totals: The cache's totals since the peer started.
+    ///   - failingSeconds: How long loads have been failing, if known.
+    ///   - slowerThanLoaderSeconds: How long reads have been slower than loads.
+    fileprivate init(
+        _ cache: UntypedCache, _ totals: CacheTotals, since before: CacheTotals?, failingSeconds: Int?, slowerThanLoaderSeconds: Int?
+    ) {
+        let delta = totals.since(before), counts = delta.counts, usage = cache.store.usage(of: cache.index)
+        let options = cache.options
+        self.init(
+            name: cache.name, isStrict: cache.options.scheme != nil, copies: cache.options.copies, near: counts[0], own: counts[1],
+            peer: counts[2],
+            misses: counts[3], loads: counts[4], loadErrors: counts[5], refused: counts[6], writes: counts[7] + counts[8],
+            reads: delta.reads, loaders: delta.loaders, entries: usage.entries, bytes: usage.bytes, evictions: delta.evictions,
+            isIrreplaceable: cache.loader == nil && totals.loadCount == 0 && (cache.keysAreSecret || options.ackedBy > 1),
+            keysAreSecret: cache.keysAreSecret,
+            failure: delta.loadErrorCount == 0
+                ? nil : cache.metrics.loadError.withLock { $0 }.map { .init($0, cache, seconds: failingSeconds ?? 0) },
+            costs: .init(
+                readSeconds: Double(delta.readNanoseconds) / 1e9, loadSeconds: Double(delta.loadNanoseconds) / 1e9,
+                isUseless: delta.readCount == 0 ? nil : (slowerThanLoaderSeconds ?? 0) >= 600,
+                softMilliseconds: options.staleFor > .zero && cache.loader != nil
+                    ? options.softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 } : nil),
+            hasLoader: cache.loader != nil || totals.loadCount > 0)
+    }
+}
+
+extension PeerStatus.LoadFailure {
+    fileprivate init(_ error: any Error, _ cache: UntypedCache, seconds: Int) {
+        let options = cache.options
+        let text =
+            switch error {
+            case is CancellationError: "cancelled after loadTimeout (\(options.loadTimeout)), or because no caller was still waiting"
+            // The error's description could contain a secret key.
+            case _ where cache.keysAreSecret: "\(type(of: error))"
+            default: "\(error)"
+            }
+        self.init(
+            text: String(text.prefix(Self.textMax)), seconds: seconds,
+            staleSeconds: max(0, Int(clamping: options.staleFor.components.seconds) - seconds))
+    }
+}
+
+extension PeerStatus.Region {
+    fileprivate init(_ status: RegionLink.Status) {
+        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.behind, keysWaiting: status.waiting)
+    }
+}
+
+extension PeerStatus.Settings {
+    fileprivate init(_ configuration: CachePeerConfiguration) {
+        if case .sharedSecret(let secret, _) = configuration.security?.kind {
+            self.init(hasShortSecret: secret.utf8.count < 22)
+        } else {
+            self.init(hasShortSecret: nil)
+        }
+    }
+}

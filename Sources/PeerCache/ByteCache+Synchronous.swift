@@ -1,0 +1,92 @@
+package import PeerCacheEngine
+
+/// Synchronous operations on keys that this peer owns, for callers on event loops, where a task would cost more than the operation. They
+/// require a primary-backup cache. Writes also require that the key has no other replica to wait for, and that there is no tier.
+extension ByteCache {
+    /// Calls `body` with a key's value and returns true. Returns false if there is no value, and nil if the caller must use ``get(_:)``.
+    /// - Parameter body: Receives the value. It may run under the store's lock, so it must not use the cache.
+    package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
+        guard let core = synchronousCache(key), !core.updateQueue.blocksRead(of: key) else { return nil }
+        let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
+        let outcome = core.owner.read(key.hash, core.cluster.routing) {
+            var isComplete = false
+            let isCached = key.withView { key in
+                core.visitStored(key, upTo: WireLimits.chunkBytes) { info, value in
+                    isComplete = value.byteCount == info.valueBytes
+                    if isComplete { value.withUnsafeBytes { body($0) } }
+                }
+            }
+            return isCached ? isComplete : nil
+        }
+        let isCached: Bool
+        switch outcome {
+        case .found(true): isCached = true
+        case .absent: isCached = false
+        case .found(false), .needsLoad, .takingOver, .refused: return nil
+        }
+        core.count(key, isCached ? .own : .absent)
+        core.metrics.operations.record(.get, since: began)
+        return isCached
+    }
+
+    /// Stores a value. Returns false if nothing was changed and the caller must use ``set(_:_:ttl:)``.
+    package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
+        guard let core = synchronousCache(key), core.backingStore == nil, value.readableBytes <= core.cluster.valueBytesMax else {
+            return false
+        }
+        let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
+        guard core.owner.otherReplicas(key.hash).isEmpty else { return false }
+        // If another peer has just become a replica, the value is still replicated to it, but this call does not wait for that.
+        switch core.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: effectiveTTL(ttl), isFill: false)), to: key).step {
+        case .replicate, .superseded: break
+        default: return false
+        }
+        core.counters.add(.sets)
+        core.metrics.operations.record(.set, since: began)
+        return true
+    }
+
+    private static let synchronousValueBytesMax = 16 << 10
+
+    /// Updates a key atomically. Returns nil if nothing was changed and the caller must use ``change(_:_:)``.
+    package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
+        guard let core = synchronousCache(key), core.backingStore == nil else { return nil }
+        let began = ClusterClock.monotonicNanoseconds, key = core.key(key), owner = core.owner
+        // Other threads can win the race repeatedly, so retries are limited. Updates that are already queued for the key have priority.
+        for _ in 0..<8 where core.updateQueue.isFree(key.bytes) {
+            let guardStamp = core.guardStamp(key)
+            // The key's slot must have been transferred to this peer completely.
+            guard core.replicator.isServing(key.hash), owner.otherReplicas(key.hash).isEmpty else { return nil }
+            let found = core.storedValue(key)
+            // Running `decide` on a large value would block the event loop.
+            if let found, found.bytes.readableBytes > Self.synchronousValueBytesMax { return nil }
+            let (change, result) = decide(found.map(Entry.init)), content: Content
+            switch change {
+            case .keep: return result
+            case .remove: content = .tombstone()
+            case .store(let value, let ttl, let tags): content = .value(value, ttl: effectiveTTL(ttl), isFill: false, tags: tags)
+            case .replace(let value): content = .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
+            }
+            if case .value(let value, _, _, _) = content, value.readableBytes > core.cluster.valueBytesMax { return nil }
+            let current = VersionedValue(found: found, latestKnownStamp: found?.stamp ?? guardStamp)
+            switch owner.writeNow(KeyOwner.Write(content: content, versionedValue: current), to: key).step {
+            case .replicate, .superseded:
+                if case .remove = change { core.counters.add(.removes) } else { core.counters.add(.sets) }
+                core.metrics.operations.record(.set, since: began)
+                return result
+            case .conflict: continue
+            case .refuse, .tooLate: return nil
+            }
+        }
+        return nil
+    }
+
+    /// Returns the cache, or nil if the fast path does not apply, as with a stopped peer, an oversized key, or a strict or versioned cache.
+    private func synchronousCache(_ key: [UInt8]) -> UntypedCache? {
+        let core = cache
+        guard core.failure == nil, core.votes == nil, !core.types.isVersioned, core.cluster.life.isRunning, core.pendingRemovals.isIdle,
+            key.count <= WireLimits.keyBytesMax
+        else { return nil }
+        return core
+    }
+}

@@ -1,0 +1,50 @@
+internal import PeerCacheAdmin
+internal import PeerCacheEngine
+internal import PeerCacheRegions
+internal import PeerCacheTier
+internal import PeerCacheQuorum
+
+/// A snapshot of a peer's state, from which the metrics and the admin page read all their values.
+struct PeerStatistics: Sendable {
+    let labels: MetricLabels
+    let routing: Routing
+    /// The reasons why the peer is not ready.
+    let reasons: [String]
+    let caches: [UntypedCache]
+    let memory: StoreStatistics
+    let missRatioEstimate: MissRatioEstimate
+    let slots: (unsettled: Int, owed: Int, dirty: Int)
+    let nonVotingSlots: Int, nearEntries: Int, loadersRunning: Int, journalEntries: Int, pendingRemovals: Int
+    let tier: (isUp: Bool, pendingCount: Int)?
+    let regions: [RegionLink.Status]
+    let everywhereAges: [(name: String, milliseconds: UInt64?)]
+    let counts: TransportCounts
+    let links: [PeerConnection]
+    let plainConnections: Int, healthScore: Int
+    let counters: StripedCounters<PeerCounter>
+    let events: StripedCounters<EventName>
+    let calls: StripedHistograms<CallKind>
+    let loopDelays: HistogramReading
+    var hitRatios: HitRatios?
+    /// Only the metrics page sets this.
+    var process: ProcessStatistics?
+}
+
+extension CachePeer {
+    var statistics: PeerStatistics {
+        let memory = engine.store.memory, transport = transport
+        var figures = PeerStatistics(
+            labels: metrics.labels, routing: cluster.routing, reasons: readiness.reasons, caches: engine.caches.all, memory: memory,
+            missRatioEstimate: engine.store.missRatioEstimate(memory), slots: engine.replicator.counts,
+            nonVotingSlots: voters.nonVotingSlotCount,
+            nearEntries: engine.coherence.near.usage.entries, loadersRunning: engine.loaders.count,
+            journalEntries: engine.writes.journal.count,
+            pendingRemovals: engine.pendingRemovals.pendingCount, tier: tier.map { ($0.isUp, $0.pendingCount) },
+            regions: regions?.links.map(\.status) ?? [], everywhereAges: everywhereValues.all.map { ($0.name, $0.ageMilliseconds) },
+            counts: transport.counts, links: cluster.directory.all(), plainConnections: cluster.directory.plainCount,
+            healthScore: transport.healthScore, counters: cluster.counters, events: broadcast.counts, calls: cluster.callDurations,
+            loopDelays: metrics.loops.delays.reading(.all))
+        figures.hitRatios = metrics.recent.hitRatios(figures)
+        return figures
+    }
+}

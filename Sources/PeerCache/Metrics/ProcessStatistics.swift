@@ -1,0 +1,50 @@
+internal import PeerCacheEngine
+
+#if canImport(Glibc)
+internal import Glibc
+#elseif canImport(Musl)
+internal import Musl
+#elseif canImport(Darwin)
+internal import Darwin
+#endif
+
+/// This process's resource usage, for the metrics page. A property is nil if the platform does not report it.
+struct ProcessStatistics: Sendable {
+    /// The CPU time in user and system mode, in seconds.
+    var processorSeconds: Double
+    var residentBytes: Int?
+    var openFiles: Int?
+    var openFilesMax: Int?
+
+    /// Reads the current usage. Takes O(open files) time.
+    init() {
+        processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
+        residentBytes = Self.resident
+        openFiles = FileDescriptors.countOpen()
+        openFilesMax = FileDescriptors.limit
+    }
+
+    /// The resident memory, in bytes.
+    static var resident: Int? {
+        #if os(Linux)
+        residentPages.map { $0 * Int(sysconf(CInt(_SC_PAGESIZE))) }
+        #else
+        nil
+        #endif
+    }
+
+    #if os(Linux)
+    /// The number of resident pages, which is the second field of `statm`.
+    private static var residentPages: Int? {
+        let file = open("/proc/self/statm", O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return nil }
+        defer { close(file) }
+        let text = withUnsafeTemporaryAllocation(byteCount: 256, alignment: 1) { buffer in
+            let count = read(file, buffer.baseAddress, buffer.count)
+            return String(decoding: UnsafeRawBufferPointer(rebasing: buffer.prefix(max(0, count))), as: UTF8.self)
+        }
+        let numbers = text.split(separator: " ")
+        return numbers.count > 1 ? Int(numbers[1]) : nil
+    }
+    #endif
+}

@@ -1,0 +1,73 @@
+/// Tracks how far this owner's writes have been replicated. Callers poll it to trim their journals (`Protocol.md, "The caller's journal"`).
+package final class ReplicationTracker: Sendable {
+    private let progress = Lock(ReplicationProgress())
+    /// Whether a round of checks is in progress.
+    private let isChecking = Atomic(false)
+    private let cluster: Cluster
+    private let replicator: Replicator
+
+    init(cluster: Cluster, replicator: Replicator) {
+        (self.cluster, self.replicator) = (cluster, replicator)
+    }
+
+    /// The clock reading up to which all of this peer's writes have been replicated.
+    var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }
+
+    /// Starts tracking a write that its caller may journal. Call this before minting the stamp, and pass the result to `ended`.
+    package func began() -> Int { progress.withLock { $0.beginWrite() } }
+
+    /// Records the replicas that a write is about to be sent to.
+    /// - Parameter buffer: The buffer index that ``began()`` returned.
+    func willSend(_ buffer: Int, _ hash: UInt64, to replicas: [PeerID]) {
+        progress.withLock { $0.willSend(buffer, slot: Slot(hash: hash), to: replicas) }
+    }
+
+    package func ended(_ buffer: Int) { progress.withLock { $0.endWrite(buffer) } }
+
+    /// Records a sent write whose acknowledgement is no longer awaited. The next round checks whether it arrived.
+    func sent(_ hash: UInt64, to replica: PeerID) {
+        progress.withLock { progress in
+            let buffer = progress.beginWrite()
+            progress.willSend(buffer, slot: Slot(hash: hash), to: [replica])
+            progress.endWrite(buffer)
+        }
+    }
+
+    /// Marks the in-flight writes to a replica as missed, because its connection has broken.
+    func lost(to replica: PeerID) {
+        let slots = progress.withLock { $0.slots(sentTo: replica) }
+        if !slots.isEmpty { replicator.missed(slots, by: replica) }
+    }
+
+    /// Resets the progress after the clock has moved backwards. The earlier writes never reached other peers.
+    package func reset() { progress.withLock { $0.reset() } }
+
+    /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
+    package func tick() {
+        // The flag is set before the round is read, because a check of a round that has just ended would complete the next one.
+        guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
+        let copies = progress.withLock { progress in
+            // The clock is read under the lock, so every write that begins later gets a higher stamp.
+            progress.beginRound(clock: cluster.clock.mint(above: 0))
+            return progress.sentInRound
+        }
+        guard let copies else { return isChecking.store(false, ordering: .releasing) }
+        let isStarted = cluster.tasks.start { [self] in
+            for (replica, _) in copies {
+                let isAnswered = await replicatedThrough(at: replica) != nil, count = cluster.directory.connectionCount(to: replica)
+                let missed = self.progress.withLock { $0.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: count) }
+                if let missed { replicator.missed(missed, by: replica) }
+            }
+            let hasUnreportedMisses = replicator.hasUnreportedMisses
+            self.progress.withLock { $0.endRound(hasUnreportedMisses: hasUnreportedMisses) }
+            self.isChecking.store(false, ordering: .releasing)
+        }
+        if isStarted == nil { isChecking.store(false, ordering: .releasing) }
+    }
+
+    /// Returns another peer's replication progress, or `nil` if it does not respond. It responds after applying all earlier messages.
+    func replicatedThrough(at other: PeerID) async -> UInt64? {
+        guard case .clock(let clock) = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout) else { return nil }
+        return clock
+    }
+}

@@ -1,0 +1,174 @@
+/// Sends the requests of the ``ReplicaMachine`` to other peers, and applies their responses.
+extension Replicator {
+    package static let requestTimeout = RequestTimeout(.seconds(2))
+    /// The timeout for slot reports, transfer batches and seals, which takeovers and voters cannot proceed without. With a shorter one, an
+    /// overloaded member would spend all its time on requests that have already timed out.
+    package static let transferTimeout = RequestTimeout(.seconds(10))
+    /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
+    private static let fetchesMax = 5
+
+    package func ask(_ question: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
+        switch question {
+        case .report(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots), placement, other)
+        case .missed(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots, isMissed: true), placement, other)
+        case .pull(let request, let since, let placement): await pull(request, since: since, placement: placement, other, call: call)
+        case .compare(let buckets): await compare(buckets, other)
+        case .repair(let bucket): await repair(bucket, other)
+        }
+    }
+
+    private func requestReport(_ encodedRequest: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Response {
+        switch await cluster.call(other, Message(.slotReport(placement: placement), body: encodedRequest), timeout: Self.transferTimeout) {
+        case .body(let report): report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
+        case .notOwner: .placementMismatch
+        default: .none
+        }
+    }
+
+    /// Applies a `removeAll` that another peer has reported, in case this peer missed it.
+    package func clear(_ cacheName: UnsafeRawBufferPointer, upTo watermark: Stamp) {
+        if cluster.clock.accepts(watermark), let cache = caches[cacheName] { cache.clearLocally(upTo: watermark) }
+    }
+
+    package var slotExchange: SlotExchange {
+        let caches = caches.all.map {
+            SlotExchange.Cache(
+                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, scheme: $0.scheme, isReloadable: $0.isReloadable,
+                secret: $0.secret)
+        }
+        let routing = cluster.routing
+        return SlotExchange(store: store, me: routing.me, placement: routing.placement, caches: caches, now: cluster.clock.tick()) {
+            self.cluster.clock.accepts($0)
+        }
+    }
+
+    private func pull(
+        _ pull: PullRequest, since: UInt64, placement: UInt64, _ other: PeerID, call: ReplicaMachine.CallID
+    ) async -> ReplicaMachine.Response {
+        let request = Request.pull(isTakeover: true, allowsExpired: true, since: since, placement: placement)
+        let response = await cluster.call(other, Message(request, body: PayloadEncoder.pull(pull)), timeout: Self.transferTimeout)
+        if case .rejected(.notHolder) = response { return .notHeld }
+        if case .notOwner = response { return .placementMismatch }
+        guard case .body(let page) = response else { return .none }
+        // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
+        var modes: [Slot: BatchMode] = [:]
+        let applied = state.withLock { state -> TransferBatchResult? in
+            // The routing table determines which caches this peer replicates, and it is published slightly after the machine's update.
+            guard cluster.routing.digest == placement else { return nil }
+            modes = state.machine.batchModes(of: call)
+            return page.withUnsafeReadableBytes { slotExchange.apply($0, request: pull, modes: modes) }
+        }
+        guard let applied else { return .placementMismatch }
+        let (result, isComplete) = await finish(applied, from: other)
+        // A merge changes values without changing their owner, so nothing else would invalidate the near caches.
+        for slot in pull.slots where modes[slot]?.isDiverged == true { coherence.repaired(slot) }
+        return isComplete ? .pulled(slots: result.slots, next: result.next, bytes: result.bytes) : .none
+    }
+
+    /// Fetches the values that were too large for a transfer batch, and then raises the watermarks of their buckets.
+    package func finish(_ page: TransferBatchResult, from other: PeerID) async -> (TransferBatchResult, isComplete: Bool) {
+        var result = page, isComplete = true
+        cluster.counters.add(.bytesPulled, UInt64(result.bytes))
+        for deferred in result.deferred {
+            if let bytes = await fetch(deferred, from: other) { result.bytes += bytes } else { isComplete = false }
+        }
+        for watermark in result.watermarks { store.raiseFloor(watermark) }
+        return (result, isComplete)
+    }
+
+    /// Fetches a value that was too large for a transfer batch. If that fails, any older local value is dropped because it is outdated.
+    /// - Returns: The number of bytes fetched, or `nil` if the other peer did not respond.
+    private func fetch(_ deferred: TransferBatchResult.Deferred, from other: PeerID) async -> Int? {
+        let (key, stamp, version) = (deferred.key, deferred.stamp, deferred.version)
+        guard let cache = caches.byIndex[key.cache] else { return 0 }
+        let wanted = cache.key(key.bytes), hash = wanted.hash
+        var fetched = UntypedCache.Fetched.unknown
+        // Retry, because a request can time out behind many other large values.
+        for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
+            fetched = await cache.fetch(wanted, from: other, timeout: Self.requestTimeout, orExpired: true)
+            guard case .unknown = fetched else { break }
+            guard (try? await ClusterClock.sleep(for: .milliseconds(50))) != nil else { break }
+        }
+        if case .held(let found) = fetched, (cache.version(of: found), found.stamp) >= (version, stamp) {
+            let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.ttl(of: found)
+            cache.applyReplicated(found, as: wanted, ttl: ttl)
+            return found.bytes.readableBytes
+        }
+        // Reject late writes up to this stamp. If the peer did not respond, stop just below it, so that the value can still arrive.
+        let watermark = if case .unknown = fetched { stamp.predecessor } else { stamp }
+        store.raiseWatermark(for: cache.id(hash), to: watermark)
+        key.bytes.withUnsafeBytes { bytes in
+            guard store.wouldAccept(cache.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
+            _ = store.drop(cache.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
+        }
+        if case .unknown = fetched { return nil }
+        return 0
+    }
+
+    /// Runs a comparison, which skips the slots that are not comparable now.
+    ///
+    /// - Returns: `nil` if it skipped a slot on which this peer votes, so that the comparison has to be repeated. The transfer that makes
+    ///   a slot comparable again repairs only the primary-backup caches.
+    func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
+        let votes = caches.all.compactMap(\.votes), digest = cluster.routing.digest
+        var hasSkippedVote = false
+        let result = body { slot in
+            let isVoting = votes.contains { $0.contains(slot, placement: digest) }
+            let isComparable = self.isComparable(slot, isVoting: isVoting)
+            if isVoting, !isComparable { hasSkippedVote = true }
+            return isComparable
+        }
+        return hasSkippedVote ? nil : result
+    }
+
+    private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Response {
+        guard let summaries = comparing({ slotExchange.summaries(of: buckets, for: other, isComparable: $0) }) else { return .none }
+        if summaries.isEmpty { return .differ([]) }
+        // On a stalled connection, these requests would fill the queue and leave no room for the application's calls.
+        guard let connection = cluster.directory.connection(to: other), !connection.isStalled else { return .none }
+        let message = Message(.compare, body: PayloadEncoder.compare(summaries))
+        guard case .body(let body) = await cluster.call(other, message, timeout: Self.requestTimeout),
+            let buckets = body.withUnsafeReadableBytes({ try? PayloadDecoder.differences($0) })
+        else { return .none }
+        return .differ(buckets)
+    }
+
+    private func repair(_ bucket: BucketIndex, _ other: PeerID) async -> ReplicaMachine.Response {
+        guard let slot = Slot(index: bucket.slot) else { return .none }
+        let message = Message(.pull(), body: PayloadEncoder.pull(PullRequest(only: bucket)))
+        guard case .body(let page) = await cluster.call(other, message, timeout: Self.requestTimeout),
+            let connection = cluster.directory.connection(to: other)
+        else { return .none }
+        let caches = caches.byIndex
+        var allSent = true
+        let result = page.withUnsafeReadableBytes { bytes in
+            slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
+                guard let cache = caches[id.cache] else { return }
+                let isSent = connection.post(cache.message(.replicate(info.stamp), key: Array(key), content: Content(info, value)))
+                cluster.counters.add(isSent ? .entriesShipped : .copiesDropped)
+                allSent = allSent && isSent
+            }
+        }
+        guard let result else { return .none }
+        cluster.counters.add(.bytesPulled, UInt64(result.bytes))
+        guard allSent else { return .none }
+        cluster.counters.add(.bucketsRepaired)
+        var bytes = result.bytes
+        for deferred in result.deferred { bytes += await fetch(deferred, from: other) ?? 0 }
+        coherence.repaired(slot)
+        return .repaired(bytes: bytes)
+    }
+}
+
+extension Content {
+    /// Copies a stored entry. `bytes` contains its tags followed by its value.
+    fileprivate init(_ info: EntryInfo, _ bytes: UnsafeRawBufferPointer) {
+        let ttl = info.ttlMilliseconds.map(Duration.init(milliseconds:))
+        if info.isAbsence {
+            self = .absence(ttl: ttl ?? .zero)
+        } else {
+            let (tags, value) = info.split(bytes)
+            self.init(info.isTombstone ? .tombstone(version: SourceVersion.read(value)) : .value(value, ttl: ttl, .explicit, tags: tags))
+        }
+    }
+}

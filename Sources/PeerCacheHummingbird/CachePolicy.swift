@@ -1,0 +1,79 @@
+#if Hummingbird
+internal import HTTPTypes
+internal import Hummingbird
+internal import PeerCache
+internal import PeerCacheStore
+
+/// The caching policy of a response, which says which clients may receive it and for how long.
+struct CachePolicy: Sendable, Hashable {
+    /// The requests that may receive a response that was generated for another client.
+    enum Audience: UInt8, Sendable {
+        /// Requests without cookies or credentials. This applies if the response specifies no lifetime.
+        case anonymous
+        /// Requests without credentials. This applies if the response has `max-age` or `s-maxage`.
+        case withoutAuthorization
+        /// All requests. This applies if the response is `public`.
+        case everyone
+    }
+    var audience: Audience
+    /// How long the response is fresh after it was generated.
+    var freshMilliseconds: UInt64
+    /// How long the response may be served after it expires, while it is being regenerated.
+    var staleWhileRevalidateMilliseconds: UInt64
+    /// How long the response may be served after it expires, instead of an error.
+    var staleIfErrorMilliseconds: UInt64
+}
+
+extension CachePolicy {
+    /// Derives the policy from a response, or returns nil if the response cannot be shared.
+    /// - Parameter options: The cache's options. `ttl` is the default lifetime, and `staleFor` limits both stale windows.
+    init?(_ response: Response, to visit: RequestDirectives, _ options: CacheOptions) {
+        let fields = response.headers, directives = CacheDirectives(fields)
+        let needsExplicitLifetime: Bool
+        switch response.status.code {
+        case 200, 203, 204, 300, 301, 308, 404, 410: needsExplicitLifetime = false
+        case 302, 303, 307: needsExplicitLifetime = true
+        default: return nil
+        }
+        guard !directives.noStore, !directives.noCache, !directives.isPrivate, !fields.contains(.setCookie),
+            fields.cacheTags.count <= ValueTags.countMax, fields[.vary]?.contains("*") != true,
+            fields[.contentType]?.hasPrefix("text/event-stream") != true
+        else { return nil }
+        let seconds = directives.sharedMaxAge ?? directives.maxAge
+        if let seconds {
+            freshMilliseconds = UInt64(seconds) * 1000
+        } else {
+            // Do not cache a response with only `Expires`, because that header is mostly used to mark a response as already expired.
+            guard !needsExplicitLifetime, !fields.contains(.expires), let ttl = options.ttl else { return nil }
+            freshMilliseconds = ttl.wholeMilliseconds
+        }
+        audience = directives.isPublic ? .everyone : seconds == nil ? .anonymous : .withoutAuthorization
+        guard freshMilliseconds > 0, audience.includes(visit) else { return nil }
+        func bounded(_ seconds: Int?) -> UInt64 {
+            guard !directives.mustRevalidate else { return 0 }
+            return min(seconds.map { UInt64($0) * 1000 } ?? .max, options.staleFor.wholeMilliseconds)
+        }
+        staleWhileRevalidateMilliseconds = bounded(directives.staleWhileRevalidate)
+        staleIfErrorMilliseconds = bounded(directives.staleIfError)
+    }
+}
+
+extension CachePolicy.Audience {
+    func includes(_ visit: RequestDirectives) -> Bool {
+        switch self {
+        case .anonymous: !visit.hasAuthorization && !visit.hasCookie
+        case .withoutAuthorization: !visit.hasAuthorization
+        case .everyone: true
+        }
+    }
+}
+
+extension Duration {
+    /// The duration in whole milliseconds, or zero if it is negative.
+    var wholeMilliseconds: UInt64 {
+        let (seconds, attoseconds) = components
+        guard seconds >= 0, attoseconds >= 0 else { return 0 }
+        return UInt64(min(seconds, 1 << 40)) * 1000 + UInt64(attoseconds / 1_000_000_000_000_000)
+    }
+}
+#endif

@@ -1,0 +1,120 @@
+#if Hummingbird
+internal import HTTPTypes
+internal import Hummingbird
+internal import NIOCore
+internal import PeerCache
+
+/// The entry that a ``ResponseCache`` stores for a URL.
+enum CachedResponse: Sendable {
+    case page(Page)
+    /// The URL has several variants, each stored under its own key.
+    case varies(Variants)
+    /// The last response was private, failed or was slow, so requests go straight to the handler instead of waiting for each other.
+    case uncacheable
+    /// Like ``uncacheable``, but stored because the last body turned out to be too large.
+    case tooLarge
+}
+
+/// The request headers that select between the variants of a URL. Variants always differ by scheme as well.
+struct Variants: Sendable {
+    /// A random ID that is part of each variant's key, so that removing this record makes all variants unreachable.
+    var id = UInt64.random(in: .min ... .max)
+    var names: [HTTPField.Name]
+
+    /// Returns the key of the variant for a request, or nil if the key is too long.
+    func key(_ address: String, _ request: Request, _ visit: RequestDirectives) -> String? {
+        var key = "\(address)\n\(String(id, radix: 36)) \(visit.scheme)"
+        for name in names {
+            key += "\n"
+            // Distinguish an empty header from a missing one.
+            if let value = request.headers[name] { key += "=\(value)" }
+        }
+        return key.utf8.count <= ResponseCache.keyBytesMax ? key : nil
+    }
+}
+
+/// The error for cached bytes that are not a valid response.
+struct MalformedResponseError: Error {}
+
+extension ValueCodec<CachedResponse> {
+    /// The codec for cached responses. Integers are big-endian, strings are length-prefixed, and the body comes last.
+    static let cachedResponse = ValueCodec(
+        name: "response-1",
+        encode: { kept in
+            var bytes = ByteBuffer()
+            switch kept {
+            case .uncacheable: bytes.writeInteger(0 as UInt8)
+            // Older peers read only the first byte, so they treat this as `.uncacheable`.
+            case .tooLarge: bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
+            case .varies(let variants):
+                bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.names.count))
+                for name in variants.names { try bytes.write(short: name.rawName) }
+            case .page(let page):
+                let terms = page.policy
+                var fields = page.response.headers
+                // The scheme is stored as a `Connection` header because all versions drop that header when they decode a page.
+                fields[.connection] = page.scheme
+                bytes.reserveCapacity(page.body.readableBytes + 1024)
+                bytes.writeMultipleIntegers(2 as UInt8, terms.audience.rawValue, page.generatedAt)
+                bytes.writeMultipleIntegers(terms.freshMilliseconds, terms.staleWhileRevalidateMilliseconds, terms.staleIfErrorMilliseconds)
+                bytes.writeInteger(UInt16(clamping: page.status.code))
+                try bytes.write(short: page.status.reasonPhrase)
+                bytes.writeInteger(UInt16(clamping: fields.count))
+                for field in fields {
+                    try bytes.write(short: field.name.rawName)
+                    _ = try field.withUnsafeBytesOfValue { value in
+                        try bytes.writeLengthPrefixed(as: UInt32.self) { $0.writeBytes(value) }
+                    }
+                }
+                bytes.writeImmutableBuffer(page.body)
+            }
+            return bytes
+        },
+        decode: { bytes in
+            var bytes = bytes
+            switch bytes.readInteger(as: UInt8.self) {
+            case 0: return bytes.readableBytes == 0 ? .uncacheable : .tooLarge
+            case 1:
+                guard let (id, count) = bytes.readMultipleIntegers(as: (UInt64, UInt16).self) else { throw MalformedResponseError() }
+                return .varies(Variants(id: id, names: try (0..<count).map { _ in try bytes.readName() }))
+            case 2: return .page(try bytes.readPage())
+            default: throw MalformedResponseError()
+            }
+        })
+}
+
+extension ByteBuffer {
+    fileprivate mutating func write(short text: String) throws {
+        try writeLengthPrefixed(as: UInt16.self) { $0.writeString(text) }
+    }
+
+    fileprivate mutating func readShort() throws -> String {
+        guard let slice = readLengthPrefixedSlice(as: UInt16.self) else { throw MalformedResponseError() }
+        return String(buffer: slice)
+    }
+
+    fileprivate mutating func readName() throws -> HTTPField.Name {
+        guard let name = HTTPField.Name(try readShort()) else { throw MalformedResponseError() }
+        return name
+    }
+
+    fileprivate mutating func readPage() throws -> Page {
+        guard let (audience, made) = readMultipleIntegers(as: (UInt8, UInt64).self),
+            let audience = CachePolicy.Audience(rawValue: audience),
+            let (fresh, stale, error) = readMultipleIntegers(as: (UInt64, UInt64, UInt64).self),
+            max(fresh, stale, error) < 1 << 62, let code = readInteger(as: UInt16.self), 200..<600 ~= code
+        else { throw MalformedResponseError() }
+        let terms = CachePolicy(
+            audience: audience, freshMilliseconds: fresh, staleWhileRevalidateMilliseconds: stale, staleIfErrorMilliseconds: error)
+        let status = HTTPResponse.Status(code: Int(code), reasonPhrase: try readShort())
+        guard let count = readInteger(as: UInt16.self), count < UInt16.max else { throw MalformedResponseError() }
+        var fields = HTTPFields()
+        for _ in 0..<count {
+            let name = try readName()
+            guard let value = readLengthPrefixedSlice(as: UInt32.self) else { throw MalformedResponseError() }
+            fields.append(HTTPField(name: name, lenientValue: value.readableBytesView))
+        }
+        return Page(status: status, fields: fields, body: self, policy: terms, generatedAt: made, scheme: fields[.connection])
+    }
+}
+#endif

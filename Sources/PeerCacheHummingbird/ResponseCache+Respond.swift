@@ -1,0 +1,204 @@
+#if Hummingbird
+internal import HTTPTypes
+internal import Hummingbird
+internal import NIOCore
+internal import PeerCache
+internal import PeerCacheCore
+
+extension ResponseCache {
+    /// How long the cache remembers that a URL has variants or is uncacheable. A cacheable response clears the uncacheable marker early.
+    /// Otherwise, requests for such a URL wait for each other once a day.
+    private static let markerTTL = Duration.seconds(86_400)
+    /// How long bodies of unknown length are streamed after one was too large. Afterwards, the cache tries buffering again.
+    private static let streamingMarkerTTL = Duration.seconds(3_600)
+    /// How long a stale page is served after an error before the handler is retried.
+    private static let pauseAfterError = Duration.seconds(2)
+    /// The most lookups per request, which covers the URL, its variant, and retries of both after a removal.
+    private static let lookupsMax = 6
+
+    /// Serves a request from the cache, or from the handler on a miss.
+    /// - Parameter handler: Generates the response. It is called a second time to stream a body that turns out to be too large.
+    func respond(
+        _ request: Request, _ visit: RequestDirectives, _ address: String, by handler: (Request) async throws -> Response
+    ) async throws -> Response {
+        var key = address, variants: Variants?, startedAt: UInt64?, removed: Page?
+        for _ in 0..<Self.lookupsMax {
+            var load: Load?, kept: CachedResponse?
+            do {
+                if visit.isHead {
+                    kept = try await pages.get(key)
+                } else {
+                    kept = try await pages.getOrLoad(key) { old in
+                        // Create this only on a miss, because copying its fields costs more than a cache hit.
+                        var own = Load(cache: self, visit: visit, address: address, variants: variants, removed: removed)
+                        defer { load = own }
+                        return try await own.run(request, replacing: old, by: handler)
+                    }
+                }
+            } catch {
+                if let own = load?.respond { return try own.get() }
+                try Task.checkCancellation()
+                if removed == nil, let old = load?.removed {
+                    removed = old
+                    continue
+                }
+                // Mark the URL as uncacheable, so that later requests do not also wait for the slow handler.
+                if (error as? PeerCacheError)?.code == .loadTimedOut { try? await pages.set(key, .uncacheable, ttl: Self.markerTTL) }
+                // The cache is unavailable, so fall back to the handler.
+                break
+            }
+            if let own = load?.respond { return try own.get().forwarded(visit, pages.lastMiss(key)) }
+            switch kept {
+            case .page(let page) where !page.matchesScheme(of: visit):
+                // Give the URL one variant per scheme from now on, so that removing the URL still removes all of its pages.
+                let byScheme = Variants(names: [])
+                guard variants == nil, let variant = byScheme.key(address, request, visit),
+                    (try? await pages.set(address, .varies(byScheme), ttl: Self.markerTTL)) != nil
+                else { return try await handler(request) }
+                (key, variants) = (variant, byScheme)
+            case .page(let page):
+                let now = now
+                guard page.policy.audience.includes(visit) else { return try await handler(request) }
+                if visit.requiresRefresh, page.generatedAt < startedAt ?? now {
+                    startedAt = startedAt ?? now
+                    try? await pages.remove(key)
+                } else if page.isUsable(now) {
+                    return page.makeResponse(to: request, visit, now: now)
+                } else {
+                    // The page is too stale, and the request that regenerates it is about to remove it.
+                    try await Task.sleep(for: .milliseconds(5))
+                }
+            case .varies(let found):
+                guard let variant = found.key(address, request, visit) else { return try await handler(request) }
+                (key, variants) = (variant, found)
+            case .uncacheable: return try await bypass(request, visit, key, by: handler)
+            case .tooLarge: return try await bypass(request, visit, key, isLong: true, by: handler)
+            case nil: return try await handler(request)
+            }
+        }
+        return try await handler(request)
+    }
+
+    /// Calls the handler directly. If the response is cacheable, it clears the URL's marker so that the next request can cache one.
+    /// - Parameter isLong: Whether to assume that a body of unknown length is too large.
+    private func bypass(
+        _ request: Request, _ visit: RequestDirectives, _ key: String, isLong: Bool = false, by handler: (Request) async throws -> Response
+    ) async throws -> Response {
+        let response = try await handler(request).bypassed, length = response.body.contentLength ?? (isLong ? .max : 0)
+        guard !visit.isHead, length <= bodyBytesMax, CachePolicy(response, to: visit, options) != nil else { return response }
+        // Another request may have cached a page in the meantime.
+        if case .page? = try? await pages.get(key) { return response }
+        try? await pages.remove(key)
+        return response
+    }
+
+    /// Calls the handler for one request after a miss and decides what to cache. Other requests may be waiting for the result.
+    private struct Load {
+        let cache: ResponseCache
+        let visit: RequestDirectives
+        let address: String
+        /// The variants from which the key is derived, or nil if the key is the URL itself.
+        let variants: Variants?
+        /// A stale page that may only be served instead of an error. It is removed from the cache before the handler runs, so that other
+        /// requests wait for the new page.
+        var removed: Page?
+        /// The handler's response to this particular request.
+        var respond: Result<Response, any Error>?
+
+        mutating func run(
+            _ request: Request, replacing old: CachedResponse?, by handler: (Request) async throws -> Response
+        ) async throws -> Loaded<CachedResponse> {
+            var stalePage: Page?
+            if case .page(let page)? = old, page.matchesScheme(of: visit) { stalePage = page }
+            if let stalePage, !stalePage.isUsable(cache.now) {
+                try await cache.pages.remove(key(request))
+                removed = stalePage
+                // Give up the load without reporting a failure. The caller then retries.
+                throw CancellationError()
+            }
+            let startedAt = cache.now
+            stalePage = stalePage ?? removed
+            do {
+                let response = try await handler(request.unconditional)
+                if response.status.code >= 500, let standIn = serveStale(for: stalePage, request) { return standIn }
+                return try await store(response, startedAt, request, by: handler)
+            } catch {
+                let isClientError = (error as? any HTTPResponseError).map { $0.status.code < 500 } ?? false
+                if !isClientError, !(error is CancellationError), let standIn = serveStale(for: stalePage, request) { return standIn }
+                respond = .failure(error)
+                // If this request was cancelled, rethrow so that a waiting request takes over the load.
+                if error is CancellationError { throw error }
+                return uncacheableMarker()
+            }
+        }
+
+        private func key(_ request: Request) -> String { variants?.key(address, request, visit) ?? address }
+
+        /// Returns the marker that sends waiting requests, and later ones if it is stored, straight to the handler.
+        private func uncacheableMarker(isStored: Bool = true) -> Loaded<CachedResponse> {
+            Loaded(.uncacheable, ttl: ResponseCache.markerTTL, isStored: isStored)
+        }
+
+        private mutating func serveStale(for old: Page?, _ request: Request) -> Loaded<CachedResponse>? {
+            let now = cache.now
+            guard let page = old?.staleIfError(now) else { return nil }
+            var response = page.makeResponse(to: request, visit, now: now)
+            // Remove the `Cache-Status` entry for a hit, because the handler was called.
+            response.headers[values: .cacheStatus] = page.response.headers[values: .cacheStatus]
+            respond = .success(response)
+            return Loaded(.page(page), ttl: ResponseCache.pauseAfterError, tags: page.response.headers.cacheTags)
+        }
+
+        private mutating func store(
+            _ response: Response, _ startedAt: UInt64, _ request: Request, by handler: (Request) async throws -> Response
+        ) async throws -> Loaded<CachedResponse> {
+            respond = .success(response)
+            guard var terms = CachePolicy(response, to: visit, cache.options) else { return uncacheableMarker() }
+            let age = response.headers[.age].flatMap(UInt64.init).map { min($0, 1 << 40) * 1000 } ?? 0
+            guard age < terms.freshMilliseconds else { return uncacheableMarker() }
+            let remaining = Duration.milliseconds(terms.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
+            terms.freshMilliseconds = age + max(1, jitter.shorten(remaining, hash: publicHash(address), clock: startedAt).wholeMilliseconds)
+            if let extended = moreVariants(response) {
+                // This response is not cached, because it was loaded under a key that lacks the new `Vary` headers.
+                guard variants != nil else { return Loaded(.varies(extended), ttl: ResponseCache.markerTTL) }
+                try? await cache.pages.set(address, .varies(extended), ttl: ResponseCache.markerTTL)
+                return uncacheableMarker(isStored: false)
+            }
+            guard response.body.contentLength ?? 0 <= cache.bodyBytesMax else { return uncacheableMarker() }
+            let collector = BodyCollector(bytesMax: cache.bodyBytesMax), collected = collector.body
+            do { try await response.body.write(collector) } catch {
+                guard collected.isTooLong else { throw error }
+            }
+            if collected.isTooLong {
+                respond = .success(try await handler(request))
+                return Loaded(.tooLarge, ttl: ResponseCache.streamingMarkerTTL)
+            }
+            if let trailers = collected.trailers {
+                let bytes = collected.bytes
+                respond = .success(
+                    Response(
+                        status: response.status, headers: response.headers,
+                        body: ResponseBody { writer in
+                            try await writer.write(bytes)
+                            try await writer.finish(trailers)
+                        }))
+                return uncacheableMarker()
+            }
+            let page = Page(
+                status: response.status, fields: response.headers, body: collected.bytes, policy: terms,
+                generatedAt: startedAt > age ? startedAt - age : 0,
+                scheme: visit.scheme)
+            respond = .success(page.makeResponse(to: request, visit, now: nil))
+            return Loaded(.page(page), ttl: .milliseconds(terms.freshMilliseconds - age), tags: response.headers.cacheTags)
+        }
+
+        /// Returns new variants if the response varies on headers that the key does not include yet, and nil otherwise.
+        private func moreVariants(_ response: Response) -> Variants? {
+            let known = variants?.names ?? []
+            var names = known
+            for name in response.headers.vary where !names.contains(name) { names.append(name) }
+            return names.count > known.count ? Variants(names: names) : nil
+        }
+    }
+}
+#endif

@@ -1,0 +1,65 @@
+package import PeerCacheCore
+
+/// The reason why a peer that knows no other members should not yet assume that it is alone.
+package enum BootstrapStatus: Hashable, Sendable {
+    /// Discovery has not responded yet, or some of the discovered addresses have not been tried.
+    case searching
+    /// Discovery does not list this peer yet, so other newly started peers may be missing too.
+    case unlisted
+    /// Discovery did not respond during the whole search, so other peers may exist.
+    case undiscovered
+    /// A peer at one of the discovered addresses rejects this peer, or is rejected by it.
+    case foreign(PeerAddress, ForeignReason)
+
+    /// Whether other peers are likely to be found within seconds.
+    package var isSearching: Bool { self == .searching || self == .unlisted }
+}
+
+extension GossipMachine {
+    /// `nil` if other members are known or discovery shows that there are none. Only meaningful with discovery. O(members + addresses).
+    package var bootstrapStatus: BootstrapStatus? {
+        guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
+        for (address, entry) in foreign where seeds.contains(address) && isFresh(entry) {
+            switch entry.reason {
+            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate: return .foreign(address, entry.reason)
+            // A version mismatch is normal during a rolling deploy, which waits for this peer to become ready.
+            case .version, .settings, .isSelf: break
+            }
+        }
+        if hasAddressesToTry { return .searching }
+        if answeredSince == nil { return .undiscovered }
+        return isProbablyUnlisted ? .unlisted : nil
+    }
+
+    /// Whether this peer may not have found its cluster yet, so that it must not serve any slot.
+    ///
+    /// Peers that start together can find each other first. So the search goes on until every address has been tried, or until a member is
+    /// known that has had time to finish its own search.
+    package var isSearching: Bool {
+        if let bootstrapStatus { return bootstrapStatus.isSearching }
+        let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchMax.millisecondsRoundedUp))
+        return stage == .joined && hasAddressesToTry
+            && !members.values.contains { $0.record.id != me.id && $0.status.isPresent && $0.record.started &+ searchClock < now.hlc }
+    }
+
+    private var hasAddressesToTry: Bool {
+        now - joinedAt < configuration.searchMax && !(hasDiscovered && seeds.values.allSatisfy { $0.isKnown || $0.isTried })
+    }
+
+    /// Whether discovery has responded but its result may still be stale.
+    var isProbablyUnlisted: Bool {
+        guard let since = answeredSince else { return false }
+        return mayBeUnlisted && now - since < configuration.unlistedMax
+    }
+
+    /// Whether the discovery result may predate this peer. Name servers cache both positive and negative responses, but a result that
+    /// contains this peer's host was produced after it started, and so includes all earlier peers.
+    private var mayBeUnlisted: Bool {
+        if !hasDiscovered { return true }
+        return configuration.expectsOwnAddressInDiscovery
+            && !seeds.keys.contains { $0.host == me.address.host || ownAddresses.contains($0) }
+    }
+
+    /// Whether the address was dialled recently enough for its rejection reason to be current.
+    private func isFresh(_ entry: ForeignAddress) -> Bool { entry.retryAt + (configuration.dialTimeout + configuration.dialTimeout) > now }
+}

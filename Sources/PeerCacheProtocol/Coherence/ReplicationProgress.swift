@@ -1,0 +1,77 @@
+package import PeerCacheCore
+
+/// Tracks how far an owner's writes have been replicated, without needing an acknowledgement for each write. The owner periodically starts
+/// a round, waits until all writes that began before the round have been sent, and asks each replica to confirm their receipt.
+package struct ReplicationProgress: Sendable {
+    /// The replicas have all writes up to this clock reading.
+    package private(set) var replicatedThrough: UInt64 = 0
+    /// The clock reading at which the running round began, or `nil` if no round is running.
+    private var round: UInt64?
+    /// The number of unfinished writes, and the slots sent to each replica. New writes use index `bufferIndex`, and the round uses the other.
+    private var writers = [0, 0]
+    private var sent: [[PeerID: SlotSet]] = [[:], [:]]
+    private var bufferIndex = 0
+    /// Whether the last round failed, so that another is needed even without new writes.
+    private var didLastRoundFail = false
+    /// Whether a replica has failed to confirm the writes of the running round.
+    private var isRoundIncomplete = false
+
+    package init() {}
+
+    /// Registers a write. Call this before minting the write's stamp.
+    /// - Returns: The index to pass to ``willSend(_:slot:to:)`` and to ``endWrite(_:)``, which must be called for every write.
+    package mutating func beginWrite() -> Int {
+        writers[bufferIndex] += 1
+        return bufferIndex
+    }
+
+    /// Records that the write is about to be sent to these replicas. From now on, a broken connection may lose it.
+    package mutating func willSend(_ bufferIndex: Int, slot: Slot, to replicas: [PeerID]) {
+        for replica in replicas { sent[bufferIndex][replica, default: SlotSet()].insert(slot) }
+    }
+
+    /// Records that the write has been sent, so that it reaches the replicas before any later message.
+    package mutating func endWrite(_ bufferIndex: Int) { writers[bufferIndex] -= 1 }
+
+    /// Begins a round, unless one is running or there is nothing to confirm. Pass a newly minted `clock`, so later writes are above it.
+    package mutating func beginRound(clock: UInt64) {
+        guard round == nil, writers[bufferIndex] > 0 || !sent[bufferIndex].isEmpty || didLastRoundFail else { return }
+        round = clock
+        bufferIndex = 1 - bufferIndex
+    }
+
+    /// Resets the progress when earlier clock readings have become invalid.
+    package mutating func reset() { (replicatedThrough, round) = (0, nil) }
+
+    /// The replicas and slots to confirm in this round, or `nil` if no round is running or some of its writes have not been sent yet.
+    package var sentInRound: [(holder: PeerID, slots: SlotSet)]? {
+        guard round != nil, writers[1 - bufferIndex] == 0 else { return nil }
+        return sent[1 - bufferIndex].sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    /// Returns the slots whose writes may still be in flight to a replica.
+    package func slots(sentTo replica: PeerID) -> SlotSet { (sent[0][replica] ?? SlotSet()).union(sent[1][replica] ?? SlotSet()) }
+
+    /// Records the result of checking one of the replicas in ``sentInRound``.
+    /// - Parameter connectionCount: The number of open connections to the replica.
+    /// - Returns: The slots whose writes the replica may have missed, or `nil` if there are none.
+    package mutating func recordCheck(of replica: PeerID, isAnswered: Bool, connectionCount: Int) -> SlotSet? {
+        guard !isAnswered || connectionCount > 1, let slots = sent[1 - bufferIndex][replica] else { return nil }
+        isRoundIncomplete = true
+        guard isAnswered else { return slots }
+        // The response does not cover writes that are stuck on a replaced connection. Keep tracking them until that connection has either
+        // delivered them or failed.
+        sent[bufferIndex][replica, default: SlotSet()].formUnion(slots)
+        return nil
+    }
+
+    /// Ends the round after every replica has been checked.
+    /// - Parameter hasUnreportedMisses: Whether a replica has missed an earlier write and has not been notified yet.
+    package mutating func endRound(hasUnreportedMisses: Bool) {
+        didLastRoundFail = isRoundIncomplete || hasUnreportedMisses
+        if !didLastRoundFail, let round { replicatedThrough = round }
+        isRoundIncomplete = false
+        round = nil
+        sent[1 - bufferIndex] = [:]
+    }
+}

@@ -1,0 +1,51 @@
+/// Limits the concurrent loads of a `getMany` to ``concurrency(batch:)``. If the peer rejects a load because it is busy with other loads, the key
+/// is retried after another load finishes. Keys are identified by their index in the caller's list.
+package struct LoadLimiter: Sendable {
+    /// The number of keys that one `getMany` loads concurrently at each owner. It is enough to fill a database's connection pool, and small
+    /// enough that no load reaches its `loadTimeout` while waiting for a connection.
+    package static let maxConcurrency = 64
+
+    /// Returns the limit for a loader that takes `batch` keys per call. A batch loader gets a whole request, in one or a few calls.
+    package static func concurrency(batch: Int) -> Int { batch > 1 ? WireLimits.keysMax : maxConcurrency }
+
+    private let count: Int
+    private let maxConcurrency: Int
+    private var next = 0
+    private var refused: [Int] = []
+    private var concurrency: Int
+    private var running = 0
+
+    /// - Parameter batch: The number of keys that the loader takes in one call.
+    package init(count: Int, batch: Int = 1) {
+        self.count = count
+        maxConcurrency = Self.concurrency(batch: batch)
+        concurrency = maxConcurrency
+    }
+
+    /// Returns the next key to load, or `nil` if none can start until a running load finishes.
+    package mutating func start() -> Int? {
+        guard running < concurrency, remainingCount > 0 else { return nil }
+        running += 1
+        guard next < count else { return refused.removeLast() }
+        next += 1
+        return next - 1
+    }
+
+    /// Records that a load has finished.
+    package mutating func ended() {
+        running -= 1
+        concurrency = min(maxConcurrency, concurrency + 1)
+    }
+
+    /// Records that a load was rejected. No further load starts until a running one finishes.
+    package mutating func ended(refused key: Int) {
+        running -= 1
+        concurrency = running
+        refused.append(key)
+    }
+
+    package var isIdle: Bool { running == 0 }
+
+    /// The number of keys that are neither loaded nor loading.
+    package var remainingCount: Int { count - next + refused.count }
+}

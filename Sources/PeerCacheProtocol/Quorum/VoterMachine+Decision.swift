@@ -1,0 +1,152 @@
+internal import PeerCacheCore
+
+/// Decides whether the former voters' responses allow this peer to vote, and which peers it must fetch the slot from first.
+extension VoterMachine {
+    enum Decision {
+        case wait
+        /// No write can have completed in any earlier list.
+        case noEarlierVotes
+        /// Enough voters have left every relevant list. If there are no peers to fetch from, the local data is sufficient.
+        case fetch([PeerID], isAll: Bool)
+    }
+
+    /// The peers that voted under one placement, with the times of their votes if known. `isLast` marks a peer's last vote in the list.
+    private struct Voted {
+        let placement: UInt64
+        var voters: [PeerID] = []
+        var timed: [(peer: PeerID, at: UInt64, isLast: Bool)] = []
+    }
+
+    /// A summary of the responses from one list's voters.
+    private struct ListSummary {
+        /// The voters that have left the list and still have their data from it.
+        var left: [PeerID] = []
+        /// The number of peers in `left` that never voted in the list.
+        var idle = 0
+        /// The peers in `left` that did vote, grouped by placement.
+        var voted: [Voted] = []
+        /// The number of voters that have left the list and discarded the slot, because all voters of a later list were voting.
+        var forgot = 0
+    }
+
+    private func summary(of list: VoterList, _ slot: Slot) -> ListSummary {
+        var standings = ListSummary()
+        for peer in list.voters {
+            let own: VoterList?, forgottenAt: UInt64
+            if peer == me {
+                (own, forgottenAt) = (list, self.discardedAt[slot.index])
+            } else {
+                guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
+                own = peerState.named(list, slot)
+                forgottenAt = peerState.discardedAt(slot)
+            }
+            guard forgottenAt <= own?.adoptedAt ?? 0 else {
+                // A peer drops the list when it discards the slot. If it still reports the list, then it discarded the slot earlier, and
+                // the reported time was rounded up (``SlotsSince``).
+                if own?.adoptedAt ?? 0 == 0 { standings.forgot += 1 }
+                continue
+            }
+            standings.left.append(peer)
+            guard let own, !own.voted.isEmpty else {
+                standings.idle += 1
+                continue
+            }
+            let isTimed = own.votedAt.count == own.voted.count
+            for (vote, placement) in own.voted.enumerated() {
+                let position = standings.voted.firstIndex { $0.placement == placement } ?? standings.voted.count
+                if position == standings.voted.count { standings.voted.append(Voted(placement: placement)) }
+                standings.voted[position].voters.append(peer)
+                guard isTimed, own.votedAt[vote] > 0 else { continue }
+                standings.voted[position].timed.append((peer, own.votedAt[vote], vote == own.voted.count - 1))
+            }
+        }
+        return standings
+    }
+
+    /// Decides whether enough voters have left each earlier list, and which peers to fetch the slot from.
+    ///
+    /// Any Q voters of a list together know every write that completed in it. If Q of them voted under the same placement, they also know
+    /// all earlier writes. Otherwise the older lists must be consulted too, because a peer that never voted may know nothing about them.
+    ///
+    /// A peer discards a slot only after all voters of a later list are voting. They have its data, and it reports their list instead.
+    ///
+    /// Clock readings order the lists, because a peer learns the times of all earlier votes before it votes (``propagateVoteTimes(_:)``). A list
+    /// that is older than the votes of Q voters therefore preceded them, and can be skipped.
+    ///
+    /// A peer that has since voted elsewhere may no longer report the lists in between, although it had their data when it voted. If the
+    /// peers' last votes are inconclusive, all votes with a known time count, and the slot is also fetched from Q peers that cast them.
+    func decide(_ slot: Slot) -> Decision {
+        let decision = decide(slot, byEarlierVotes: false)
+        if case .wait = decision { return self.decide(slot, byEarlierVotes: true) }
+        return decision
+    }
+
+    private func decide(_ slot: Slot, byEarlierVotes: Bool) -> Decision {
+        let open = lists[slot.index].lists
+        let standings = open.map { self.summary(of: $0, slot) }
+        var closed: [UInt64] = [], latest: UInt64 = 0, witnesses: [PeerID] = []
+        for (list, standings) in zip(open, standings) {
+            for voted in standings.voted where voted.voters.count >= quorum(list) {
+                closed.append(voted.placement)
+                let timed = voted.timed.filter { byEarlierVotes || $0.isLast }
+                guard timed.count >= quorum(list), let at = timed.map(\.at).min(), at > latest else { continue }
+                (latest, witnesses) = (at, timed.prefix(quorum(list)).map(\.peer))
+            }
+        }
+        let mayKeep = scheme.sealQuorum(of: voters(slot).count)
+        var (from, isAll, isOpen) = ([PeerID](), true, false)
+        for (list, standings) in zip(open, standings) {
+            let quorum = quorum(list)
+            if standings.idle >= quorum || (list.since != 0 && list.since < latest) { continue }
+            if !list.closers.isEmpty, list.closers.allSatisfy({ closed.contains($0) }) { continue }
+            guard standings.left.count + standings.forgot >= quorum else { return .wait }
+            isOpen = true
+            let settled = standings.voted.lazy.map(\.voters).filter { $0.count >= quorum }
+            for peers in settled.isEmpty ? [standings.left] : Array(settled) {
+                // This peer is one of the Q, so its data suffices. That is unsafe if the new list has a smaller Q, because a successor
+                // might then consult too few of its voters.
+                if peers.contains(me), scheme.sealQuorum(of: list.voters.count) <= mayKeep {
+                    isAll = false
+                    continue
+                }
+                for peer in peers.prefix(quorum) where peer != me && !from.contains(peer) && responses[peer]?.empty.contains(slot) != true {
+                    from.append(peer)
+                }
+            }
+        }
+        if byEarlierVotes {
+            for peer in witnesses where peer != me && !from.contains(peer) && responses[peer]?.empty.contains(slot) != true {
+                from.append(peer)
+            }
+            isOpen = isOpen || !witnesses.isEmpty
+        }
+        return isOpen ? .fetch(from, isAll: isAll) : .noEarlierVotes
+    }
+
+    /// Seals peers again if they responded before this peer learned of a later vote, so that they learn that vote's time too. One of them
+    /// may become the only survivor that can report that this peer voted after it.
+    mutating func propagateVoteTimes(_ slot: Slot) {
+        let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
+        since = max(since, latest)
+        // Return early if possible, because this runs for each slot of each response.
+        guard leastSince < latest else { return }
+        for peer in present {
+            guard let peerState = responses[peer], peerState.sealed.contains(slot), peerState.since > 0, peerState.since < latest else {
+                continue
+            }
+            responses.change(peer) { $0.sealed.remove(slot) }
+            pendingSeals.insert(slot, for: peer)
+        }
+    }
+
+    /// A cheap check of whether the responses might be sufficient. It runs for each slot of each response.
+    func mayBeEnough(_ slot: Slot) -> Bool {
+        let latest = lists[slot.index].lists.reduce(0) { max($0, $1.since) }
+        return lists[slot.index].lists.allSatisfy { list in
+            !list.closers.isEmpty || (list.since != 0 && list.since < latest)
+                || list.voters.count { $0 == me || responses[$0]?.sealed.contains(slot) == true } >= quorum(list)
+        }
+    }
+
+    private func quorum(_ list: VoterList) -> Int { scheme.sealQuorum(of: list.voters.count) }
+}

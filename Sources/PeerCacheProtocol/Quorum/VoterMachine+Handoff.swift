@@ -1,0 +1,65 @@
+internal import PeerCacheCore
+
+/// Cleans up after a placement change. A peer keeps the entries of a slot that has moved away until all the new voters are voting.
+extension VoterMachine {
+    /// Polls the voters of the slots that this peer has lost or votes on. Once all of them are voting, the old lists can be dropped.
+    mutating func query(_ effects: inout [Effect]) {
+        guard queryAt.map({ $0 <= now }) ?? true else { return }
+        queryAt = now + configuration.queryInterval
+        var queries = SortedMap<PeerID, SlotSet>()
+        for slot in unfinished.slots {
+            for peer in finish(slot, &effects) where present.contains(peer) { queries.insert(slot, for: peer) }
+        }
+        for (peer, slots) in queries where !isQuerying(peer) {
+            for part in slots.slots.slices(of: Seal.slotsMax).map(SlotSet.init) {
+                call(.seal(Seal(placement: placement.digest, slots: part, isQuery: true)), of: peer, as: .query(peer, part), &effects)
+            }
+        }
+    }
+
+    private func isQuerying(_ peer: PeerID) -> Bool {
+        calls.values.contains { if case .query(peer, _) = $0 { true } else { false } }  // The order does not matter.
+    }
+
+    /// The slots whose entries or lists this peer keeps only until all their voters are voting.
+    private var unfinished: SlotSet {
+        storedSlots.subtracting(assignedSlots).union(listed).subtracting(nonVotingSlots).subtracting(handedOffSlots)
+    }
+
+    /// Drops a slot's old state if all its voters are voting. This should happen promptly, because every list that is still open at the
+    /// next placement change makes that change slower.
+    /// - Returns: The voters that are not known to be voting yet.
+    @discardableResult private mutating func finish(_ slot: Slot, _ effects: inout [Effect]) -> [PeerID] {
+        let voters = voters(slot)
+        let nonVoting = voters.filter { $0 != me && responses[$0]?.voting.contains(slot) != true }
+        if nonVoting.isEmpty, !voters.isEmpty {
+            if voting.contains(slot) { close(slot) } else { discard(slot, &effects) }
+        }
+        return nonVoting
+    }
+
+    mutating func queryAnswered(by peer: PeerID, requested slots: SlotSet, _ response: Response, _ effects: inout [Effect]) {
+        guard case .sealed(let response) = response else { return }
+        responses.change(peer, default: PeerResponses()) { $0.voting.formUnion(response.voting.intersection(slots)) }
+        for slot in response.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
+    }
+
+    /// Drops the old lists once all voters are voting. Any voter that is sealed from now on leaves this list or a later one.
+    private mutating func close(_ slot: Slot) {
+        lists[slot.index] = OpenLists()
+        listed.remove(slot)
+    }
+
+    /// Discards a slot, because its new voters know everything that this peer knew. This peer keeps reporting their list until it votes
+    /// itself, or sees that all voters of a later list are voting.
+    private mutating func discard(_ slot: Slot, _ effects: inout [Effect]) {
+        lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])
+        listed.insert(slot)
+        handedOffSlots.insert(slot)
+        previouslyVotedSlots.insert(slot)
+        guard storedSlots.contains(slot) else { return }
+        storedSlots.remove(slot)
+        discardedAt[slot.index] = now.hlc
+        effects.append(.discard(slot))
+    }
+}

@@ -1,0 +1,79 @@
+package import PeerCacheCore
+
+/// Tracks the buckets that must be invalidated in another region, because the individual keys written to them are not known. Each bucket is
+/// invalidated again after a delay, because that region's databases may lag behind its caches. All times are milliseconds.
+package struct DirtyBuckets: Sendable {
+    private var pending = BucketSet(), nextRepeat = BucketSet(), laterRepeat = BucketSet()
+    /// The time at which the first bucket was added to ``pending``, and the times at which `nextRepeat` and `laterRepeat` are due.
+    private var pendingSince: Int64 = 0, againAt = Int64.max, laterAt = Int64.max
+    /// The buckets in flight. `new` has those sent for the first time, and `old` has the repeats.
+    private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
+    /// The second invalidation is delayed by as long as the first one was, up to this limit.
+    package static let maxRepeatDelay: Int64 = 600_000
+
+    package init() {}
+
+    /// The time at which the oldest bucket that still needs its first invalidation was added, or `nil` if there is none.
+    package var oldest: Int64? { inFlight.flatMap { $0.new.isEmpty ? nil : $0.since } ?? (pending.isEmpty ? nil : pendingSince) }
+
+    /// All buckets that still need a first or second invalidation.
+    package var all: BucketSet {
+        [nextRepeat, laterRepeat, inFlight?.new, inFlight?.old].compactMap(\.self).reduce(pending) { $0.union($1) }
+    }
+
+    /// Whether the bucket still needs its first invalidation.
+    package func isDirty(_ bucket: BucketIndex) -> Bool { pending.contains(bucket) || inFlight?.new.contains(bucket) == true }
+
+    package mutating func markDirty(_ buckets: BucketSet, at now: Int64) {
+        if buckets.isEmpty { return }
+        if pending.isEmpty { pendingSince = now }
+        pending.formUnion(buckets)
+    }
+
+    /// Returns the buckets to send now, or `nil` if none are due or a request is in flight. After sending them, the caller must call
+    /// ``acknowledge(at:lag:)`` or ``requeue(at:)``.
+    package mutating func take(at now: Int64) -> BucketSet? {
+        guard inFlight == nil, !pending.isEmpty || now >= againAt else { return nil }
+        var both = pending, old = BucketSet()
+        if now >= againAt {
+            old = nextRepeat
+            (nextRepeat, againAt, laterRepeat, laterAt) = (laterRepeat, laterAt, BucketSet(), .max)
+            both.formUnion(old)
+        }
+        inFlight = (pending, pendingSince, old)
+        pending = BucketSet()
+        return both
+    }
+
+    /// Records that the region has acknowledged the buckets in flight.
+    /// - Parameter lag: How far the other region's databases may lag behind.
+    package mutating func acknowledge(at now: Int64, lag: Int64) {
+        guard let sent = inFlight else { return }
+        inFlight = nil
+        scheduleRepeat(sent.new, late: now - sent.since, lag: lag, at: now)
+    }
+
+    /// Schedules the second invalidation of buckets that were just invalidated.
+    /// - Parameters:
+    ///   - late: How long the first invalidation was delayed.
+    ///   - lag: The same as in ``acknowledge(at:lag:)``.
+    package mutating func scheduleRepeat(_ buckets: BucketSet, late: Int64, lag: Int64, at now: Int64) {
+        if buckets.isEmpty { return }
+        let time = now + max(lag, min(late, Self.maxRepeatDelay))
+        // Do not postpone buckets that are already scheduled, or steady writes would delay them forever.
+        if nextRepeat.isEmpty || time == againAt {
+            (nextRepeat, againAt) = (nextRepeat.union(buckets), time)
+        } else {
+            (laterRepeat, laterAt) = (laterRepeat.union(buckets), laterRepeat.isEmpty ? time : max(laterAt, time))
+        }
+    }
+
+    /// Requeues the buckets in flight, because the region may not have received them.
+    package mutating func requeue(at now: Int64) {
+        guard let lost = inFlight else { return }
+        inFlight = nil
+        markDirty(lost.new, at: now)
+        markDirty(lost.old, at: now)
+        if !lost.new.isEmpty { pendingSince = lost.since }
+    }
+}

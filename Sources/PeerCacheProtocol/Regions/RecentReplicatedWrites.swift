@@ -1,0 +1,49 @@
+package import PeerCacheCore
+
+/// Tracks the buckets in which this replica received writes in the last 15 to 30 seconds, and the slots that changed owners. If an owner
+/// dies before it has sent its invalidations to other regions, its replicas use this to send them. All times are milliseconds.
+package struct RecentReplicatedWrites: Sendable {
+    /// The length of a generation. It exceeds the time needed to declare an unresponsive peer dead.
+    package static let keepFor: Int64 = 15_000
+    private struct Generation {
+        var buckets = BucketSet()
+        /// The slots that changed owners, by former owner.
+        var moved = SortedMap<PeerID, SlotSet>()
+    }
+    private var latest = Generation(), before = Generation()
+    private var rotatedAt: Int64 = 0
+
+    package init() {}
+
+    package var buckets: BucketSet { latest.buckets.union(before.buckets) }
+
+    package mutating func insert(_ bucket: BucketIndex) { latest.buckets.insert(bucket) }
+
+    package mutating func moved(_ slot: Slot, from owner: PeerID) { latest.moved.insert(slot, for: owner) }
+
+    /// Whether the slot recently had another owner, which may have written to it just before the move.
+    package func hasMoved(_ slot: Slot) -> Bool {
+        [latest.moved, before.moved].contains { $0.values.contains { $0.contains(slot) } }
+    }
+
+    /// Returns the buckets that departed owners may have written, including those in slots that moved before the departure was noticed.
+    /// Each owner's buckets are returned only once.
+    package mutating func takeBucketsOfDepartedOwners(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
+        var slots = SlotSet()
+        for part in [latest.moved, before.moved] {
+            for (owner, lost) in part where hasDeparted(owner) { slots.formUnion(lost) }
+        }
+        if slots.isEmpty { return BucketSet() }
+        latest.moved.removeAll { owner, _ in hasDeparted(owner) }
+        before.moved.removeAll { owner, _ in hasDeparted(owner) }
+        return buckets.intersection(slots)
+    }
+
+    /// Drops the older generation when it has expired.
+    /// - Parameter keepsRecords: Keeps all records. Pass `true` while a region is unreachable, because owners then have older unsent writes too.
+    package mutating func tick(at now: Int64, keepsRecords: Bool) {
+        if keepsRecords { rotatedAt = now }
+        guard now - rotatedAt >= Self.keepFor else { return }
+        (before, latest, rotatedAt) = (latest, Generation(), now)
+    }
+}

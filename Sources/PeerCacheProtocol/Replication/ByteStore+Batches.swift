@@ -1,0 +1,246 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// The information about caches and the placement that the store needs in order to apply a transfer batch from another peer.
+package struct BatchContext {
+    /// Returns the local cache with this name. Entries of unknown caches are skipped.
+    package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
+    /// Whether this peer is a replica of the slot for the cache.
+    package var holds: (CacheIndex, Slot) -> Bool
+    /// Whether the source is authoritative for the cache, so that its watermarks and missing entries are meaningful.
+    package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
+    package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
+    /// Returns `false` for a stamp that is too far in the future.
+    package var accepts: (Stamp) -> Bool
+    package var now: Tick
+    /// Whether entries of unknown caches raise their bucket's watermark, as if they had been stored and evicted. Voters set this.
+    package var dropsUnknown: Bool
+
+    package init(
+        cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?, holds: @escaping (CacheIndex, Slot) -> Bool,
+        isSourceAuthoritative: @escaping (CacheIndex, Slot) -> Bool = { _, _ in true },
+        hash: @escaping (CacheIndex, UnsafeRawBufferPointer) -> UInt64, accepts: @escaping (Stamp) -> Bool, now: Tick,
+        dropsUnknown: Bool = false
+    ) {
+        (self.cache, self.holds, self.hash, self.accepts, self.now) = (cache, holds, hash, accepts, now)
+        self.dropsUnknown = dropsUnknown
+        self.isSourceAuthoritative = isSourceAuthoritative
+    }
+
+    func accepts(_ bucket: PayloadDecoder.Bucket) -> Bool {
+        accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.floor) }
+    }
+
+    /// Returns the separate watermarks of caches that the source is still fetching. Voters use the shared one, which can only be too high.
+    func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
+        guard !dropsUnknown else { return [:] }
+        return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
+            if let cache = caches[found.cache] { cacheWatermarks[cache] = found.floor }
+        }
+    }
+
+    /// Returns the highest stamp among the bucket's entries of unknown caches.
+    fileprivate func unknown(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> Stamp {
+        guard dropsUnknown else { return .zero }
+        return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
+    }
+
+    /// Returns the bucket's entries that this peer should store. They are sorted by stamp, because an entry that expires or is evicted on
+    /// arrival raises the watermark, which would reject the older ones.
+    func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [(entry: WireEntry, id: KeyID)] {
+        bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
+            guard let cache = caches[entry.cache], holds(cache, Slot(containing: bucket.index)) else { return nil }
+            let id = KeyID(hash: hash(cache, entry.key), cache: cache)
+            guard id.bucket == bucket.index, accepts(entry.stamp) else {
+                refused += 1
+                return nil
+            }
+            return (entry, id)
+        }
+    }
+}
+
+/// The result of applying a transfer batch, including the work that is left for the driver.
+package struct TransferBatchResult {
+    package struct Deferred {
+        package var key: OwnedKey
+        package var stamp: Stamp
+        package var version: UInt64
+        /// The time to live from the stamp, or `nil` for none. The separate response for the value does not say how long ago it expired.
+        package var ttlMilliseconds: UInt64?
+    }
+
+    package struct PendingWatermark {
+        var bucket: BucketIndex
+        var stamp: Stamp
+        var cacheWatermarks: (CacheIndex) -> Stamp
+        /// The local tombstones that the watermark replaces.
+        var tombstones: [LocalEntry] = []
+    }
+
+    /// The number of requested slots that are finished, and the bucket at which the next slot continues.
+    package var slots = 0
+    package var next = 0
+    package var bytes = 0
+    /// The newer values that were too large for the batch, and must be fetched individually.
+    package var deferred: [Deferred] = []
+    /// The watermarks to raise with ``ByteStore/raiseWatermark(_:)`` once the deferred values have arrived.
+    package var watermarks: [PendingWatermark] = []
+    /// The number of items that were rejected because of a future stamp or a wrong slot.
+    package var refused = 0
+}
+
+extension ByteStore {
+    /// Builds the batch for a pull request, reading each bucket atomically. It stops at the first absent slot, and is `nil` if that comes
+    /// first.
+    /// - Parameters:
+    ///   - withExpired: Whether to include expired values, because the requester keeps them too.
+    ///   - since: The clock reading below which entries are omitted, because the requester already has them.
+    ///   - name: Returns a cache's name on the wire.
+    package func transferBatch(
+        _ request: PullRequest, now: Tick, withExpired: Bool = false, since: UInt64 = 0, name: (CacheIndex) -> [UInt8]
+    ) -> [UInt8]? {
+        var batch = BatchBuilder()
+        guard let (slots, next) = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
+        // The caches' watermarks are read last, to cover entries that were dropped meanwhile. They do not cover omitted values.
+        let watermarks = withExpired && batch.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
+        return batch.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
+    }
+
+    /// Returns the number of finished slots, and the bucket at which the next slot continues.
+    private func fill(
+        _ batch: inout BatchBuilder, _ request: PullRequest, now: Tick, withExpired: Bool, since: UInt64, name: (CacheIndex) -> [UInt8]
+    ) -> (slots: Int, next: Int)? {
+        var bucket = request.bucket
+        for (position, slot) in request.slots.enumerated() {
+            while bucket < BucketIndex.perSlot {
+                if batch.isFull { return (position, bucket) }
+                if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
+                    var cacheWatermarks: [(CacheIndex, Stamp)] = []
+                    let bucketWatermark = readBucket(
+                        index, now: now, withExpired: withExpired, valueBytesMax: { batch.valueBytesMax },
+                        gathered: { cacheWatermarks.append(($0, $1)) }
+                    ) { id, key, info, value in
+                        if info.stamp.clock >= since { batch.add(id.cache, key, value, info) { name(id.cache) } }
+                    }
+                    guard let bucketWatermark else { return position == 0 ? nil : (position, 0) }
+                    batch.end(index, watermark: bucketWatermark, cacheWatermarks: cacheWatermarks, name: name)
+                }
+                bucket += 1
+                if request.isBucketOnly { return (1, 0) }
+            }
+            bucket = 0
+        }
+        return (request.slots.count, 0)
+    }
+
+    /// Stores another peer's entry with its original stamp, unless it is older than the local entry or the watermark.
+    package func take(_ entry: WireEntry, _ id: KeyID, now: Tick) -> WriteResult {
+        let ttlMilliseconds = entry.ttlMilliseconds ?? 0
+        guard ttlMilliseconds < 1 << 62 else { return .discarded }
+        switch entry.kind {
+        case .tombstone where WireAbsence.isAbsence(by: entry.value):
+            return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(ttlMilliseconds)), now: now)
+        case .tombstone:
+            return applyTombstone(
+                id, entry.key.bytes, version: SourceVersion.read(entry.value), stamp: entry.stamp,
+                keep: Tick(milliseconds: entry.stamp.milliseconds + ttlMilliseconds), now: now)
+        case .value:
+            return entry.tags.bytes.withUnsafeBytes { tags in
+                apply(
+                    id, entry.key.bytes, value: entry.value.bytes, tags: tags, stamp: entry.stamp,
+                    ttl: entry.ttlMilliseconds.map { .milliseconds(Int64(clamping: $0)) }, kind: .explicit, now: now)
+            }
+        case .deferred: return .discarded
+        }
+    }
+
+    /// Merges a requested batch by comparing stamps. Each bucket's watermark is then raised to the source's, so that entries which the
+    /// source has dropped are also rejected here if they arrive late.
+    /// - Parameters:
+    ///   - request: The request. Buckets of other slots are rejected.
+    ///   - isPossiblyStale: Whether to drop local entries that the source lacks and that are below its watermark, because they may be stale.
+    package func merge(
+        _ batch: UnsafeRawBufferPointer, request: PullRequest, isPossiblyStale: Bool, _ context: BatchContext
+    ) throws(WireError) -> TransferBatchResult {
+        var result = TransferBatchResult(bytes: batch.count)
+        let slots = Set(request.slots.map(\.index))  // Used only for lookups.
+        var caches: [CacheIndex?]?
+        (result.slots, result.next) = try PayloadDecoder.page(batch) { bucket, names in
+            let known = caches ?? names.map(context.cache)
+            caches = known
+            let slot = Slot(containing: bucket.index)
+            guard slots.contains(slot.index), context.accepts(bucket) else { return result.refused += 1 }
+            let cacheWatermarks = context.watermarks(bucket, known),
+                floor = { (cache: CacheIndex) in
+                    context.isSourceAuthoritative(cache, slot) ? cacheWatermarks[cache] ?? bucket.watermark : .zero
+                }
+            var sourceKeys: Set<OwnedKey> = []
+            let deferredBefore = result.deferred.count
+            for (entry, id) in context.entries(bucket, known, refused: &result.refused) {
+                if isPossiblyStale { sourceKeys.insert(OwnedKey(cache: id.cache, bytes: Array(entry.key))) }
+                merge(entry, id, context, &result)
+            }
+            if isPossiblyStale { dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: floor) }
+            let unknown = context.unknown(bucket, known)
+            if unknown > .zero { raiseWatermark(of: bucket.index, to: unknown) { _ in .zero } }
+            if result.deferred.count > deferredBefore {
+                result.watermarks.append(
+                    TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: floor))
+            } else {
+                raiseWatermark(of: bucket.index, to: bucket.watermark, cacheWatermark: floor)
+            }
+        }
+        return result
+    }
+
+    func merge(_ entry: WireEntry, _ id: KeyID, _ context: BatchContext, _ result: inout TransferBatchResult) {
+        if entry.kind != .deferred { return _ = take(entry, id, now: context.now) }
+        let version = sourceVersion(entry.value, id.cache)
+        if wouldAccept(id, entry.key.bytes, stamp: entry.stamp, version: version) {
+            let key = OwnedKey(cache: id.cache, bytes: Array(entry.key))
+            result.deferred.append(.init(key: key, stamp: entry.stamp, version: version, ttlMilliseconds: entry.ttlMilliseconds))
+        }
+    }
+
+    /// Returns the buckets whose summaries differ from the local ones. Buckets that cannot be compared count as equal.
+    /// - Parameter isCompared: Whether to include a cache's entries in a slot.
+    package func differences(
+        from others: [BucketSummary], now: Tick, isComplete: (Slot) -> Bool, isCompared: (CacheIndex, Slot) -> Bool = { _, _ in true }
+    ) -> [BucketIndex] {
+        others.compactMap { other in
+            let slot = Slot(containing: other.index)
+            guard isComplete(slot), let mine = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) }) else { return nil }
+            return mine.differs(from: other) ? other.index : nil
+        }
+    }
+
+    /// Repairs a bucket by taking the newer entries from another replica's batch.
+    /// - Parameter ship: Receives each entry that is newer here, or that the other replica lacks and has not dropped. Its content is the
+    ///   tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
+    package func repair(
+        _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, _ context: BatchContext,
+        ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
+    ) throws(WireError) -> TransferBatchResult {
+        var result = TransferBatchResult(bytes: batch.count)
+        var remoteEntries: [OwnedKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
+        var bucketWatermark = Stamp.zero
+        _ = try PayloadDecoder.page(batch) { found, names in
+            guard found.index == bucket else { return result.refused += 1 }
+            bucketWatermark = found.watermark
+            for (entry, id) in context.entries(found, names.map(context.cache), refused: &result.refused) {
+                remoteEntries[OwnedKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
+                merge(entry, id, context, &result)
+            }
+        }
+        _ = readBucket(bucket, now: context.now, valueBytesMax: { .max }) { id, key, info, content in
+            guard let content else { return }
+            guard let remote = remoteEntries[OwnedKey(cache: id.cache, bytes: Array(key))] else {
+                return info.stamp > bucketWatermark ? ship(id, key, info, content) : ()
+            }
+            let version = sourceVersion(info.split(content).value, id.cache)
+            if version != remote.version ? version > remote.version : info.stamp > remote.stamp { ship(id, key, info, content) }
+        }
+        return result
+    }
+}

@@ -1,0 +1,165 @@
+internal import CPeerWire
+internal import CProtobufC
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// Decodes and validates the payloads of messages about slots, such as reports, transfer batches, comparisons and seals.
+package enum PayloadDecoder {
+    /// One bucket of a transfer batch.
+    package struct Bucket {
+        package var index: BucketIndex
+        package var watermark: Stamp
+        package var entries: [WireEntry]
+        /// The separate watermarks of caches that the source is still fetching. Caches are identified by index, as in an entry.
+        package var cacheWatermarks: [(cache: Int, floor: Stamp)] = []
+        /// Upper limits on ``floor`` for some caches, by name. They are the same for all buckets of a batch.
+        package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+    }
+
+    static func unpack<Message, Result>(
+        _ bytes: UnsafeRawBufferPointer, _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
+        _ body: (Message) throws(WireError) -> Result
+    ) throws(WireError) -> Result {
+        let arena = BumpArena()
+        // Allow for twice the size, because an entry that only carries a zero watermark takes just four bytes on the wire.
+        arena.reset(cap: WireDecoder.arenaCap(frameBytes: 2 * bytes.count))
+        guard let message = arena.unpack(bytes, initialize) else { throw .undecodable }
+        return try body(message)
+    }
+
+    /// Calls `body` for each bucket of a transfer batch, with the names of the caches that its entries refer to.
+    /// - Returns: The number of requested slots that are finished, and the bucket at which the next slot continues.
+    package static func page(
+        _ bytes: UnsafeRawBufferPointer, _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
+    ) throws(WireError) -> (slots: Int, next: Int) {
+        try unpack(bytes, peercache__page__init) { message throws(WireError) in
+            guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
+            let names = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
+            var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+            try floors(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
+            func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry { try entry(raw, caches: names.count) }
+            for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
+                guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
+                let floor = Stamp(clock: raw.floor_clock, origin: raw.floor_origin)
+                let entries = try WireDecoder.elements(raw.entries, raw.n_entries).map(decode)
+                let gathered = try WireDecoder.elements(raw.gathered, raw.n_gathered).map(decode).map { ($0.cache, $0.stamp) }
+                body(Bucket(index: index, watermark: floor, entries: entries, cacheWatermarks: gathered, watermarks: watermarks), names)
+            }
+            guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }
+            return (Int(message.slots), Int(message.next))
+        }
+    }
+
+    private static func entry(_ message: Peercache__Entry, caches: Int) throws(WireError) -> WireEntry {
+        let key = try WireDecoder.key(message.key)
+        let isHidden = message.tags.len > 0 && message.legacy_tags.len == 0
+        let rawKind = isHidden ? WireEntry.Kind.value.rawValue : message.kind
+        var tags = ValueTags(UnsafeRawBufferPointer(message.tags))
+        if message.tags.len == 0, message.legacy_tags.len > 0 { tags = try LegacyTags.decode(message.legacy_tags) }
+        guard message.cache < UInt32(clamping: caches), let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
+        return WireEntry(
+            cache: Int(message.cache), key: key,
+            value: UnsafeRawBufferPointer(isHidden ? message.hidden_value : message.value), tags: tags,
+            stamp: Stamp(clock: message.stamp_clock, origin: message.stamp_origin),
+            ttlMilliseconds: WireDecoder.ttl(message.ttl_ms), kind: kind)
+    }
+
+    package static func pull(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> PullRequest {
+        try unpack(bytes, peercache__pull__init) { message throws(WireError) in
+            guard message.n_slots <= PullRequest.slotsMax, message.bucket < UInt32(BucketIndex.perSlot) else { throw .tooManyItems }
+            let slots = try all(message.slots, message.n_slots) { Slot(index: $0) }
+            return PullRequest(slots: slots, bucket: Int(message.bucket), isBucketOnly: message.bucket_only != 0)
+        }
+    }
+
+    package static func reportRequest(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> (slots: SlotSet, isMissed: Bool) {
+        try unpack(bytes, peercache__claim__init) { message throws(WireError) in (try slots(message.slots), message.missed != 0) }
+    }
+
+    /// Decodes a report response. It calls `floor` for each cache that was cleared, and `tags` with the sender's tag removals.
+    package static func reportResponse(
+        _ bytes: UnsafeRawBufferPointer, clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void,
+        tags: ([LegacyTagRemoval]) -> Void = { _ in }
+    ) throws(WireError) -> ReportResponse {
+        try unpack(bytes, peercache__claim_answer__init) { message throws(WireError) in
+            try floors(message.floors, message.n_floors, clearWatermark)
+            tags(try tagRemovals(message.tag_removals))
+            var answer = ReportResponse(
+                complete: try slots(message.complete), partial: try slots(message.partial), owned: try times(message.owned, message.n_owned)
+            )
+            if message.report.len > 0 { answer.report = try SlotReport(UnsafeRawBufferPointer(message.report)) }
+            return answer
+        }
+    }
+
+    static func times(
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__Ownership>?>?, _ count: Int
+    ) throws(WireError) -> [SlotsSince] {
+        guard count <= SlotsSince.countMax else { throw .tooManyItems }
+        return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
+            SlotsSince(since: raw.since, slots: try slots(raw.slots))
+        }
+    }
+
+    static func floors(
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheFloor>?>?, _ count: Int,
+        _ body: (UnsafeRawBufferPointer, Stamp) -> Void
+    ) throws(WireError) {
+        guard count <= WireLimits.itemsMax else { throw .tooManyItems }
+        for raw in WireDecoder.elements(pointers, count) {
+            body(try WireDecoder.cacheName(raw.cache), Stamp(clock: raw.clock, origin: raw.origin))
+        }
+    }
+
+    static func tagRemovals(_ data: ProtobufCBinaryData) throws(WireError) -> [LegacyTagRemoval] {
+        let bytes = UnsafeRawBufferPointer(data)
+        guard bytes.count.isMultiple(of: LegacyTagRemoval.wireBytes), bytes.count / LegacyTagRemoval.wireBytes <= LegacyTagRemoval.countMax
+        else {
+            throw .undecodable
+        }
+        return stride(from: 0, to: bytes.count, by: LegacyTagRemoval.wireBytes).map { start in
+            LegacyTagRemoval(
+                place: UInt16(littleEndian: bytes.loadUnaligned(fromByteOffset: start, as: UInt16.self)),
+                clock: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: start + 2, as: UInt64.self)))
+        }
+    }
+
+    static func slots(_ data: ProtobufCBinaryData) throws(WireError) -> SlotSet {
+        guard let slots = SlotSet(UnsafeRawBufferPointer(data)) else { throw .undecodable }
+        return slots
+    }
+
+    /// Converts wire numbers to slots or buckets, and throws if any is out of range.
+    static func all<Element>(
+        _ numbers: UnsafePointer<UInt32>?, _ count: Int, _ element: (Int) -> Element?
+    ) throws(WireError) -> [Element] {
+        let elements = UnsafeBufferPointer(start: numbers, count: count).compactMap { element(Int($0)) }
+        guard elements.count == count else { throw .undecodable }
+        return elements
+    }
+
+    package static func compare(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [BucketSummary] {
+        try unpack(bytes, peercache__compare__init) { message throws(WireError) in
+            let count = message.n_buckets
+            guard count <= BucketSummary.countMax, message.n_words == count * BucketSummary.words, message.n_floor_clocks == count,
+                message.n_floor_origins == count
+            else { throw .tooManyItems }
+            return try (0..<count).map { position throws(WireError) in
+                guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
+                let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)
+                return BucketSummary(
+                    index: index, watermark: Stamp(clock: message.floor_clocks[position], origin: message.floor_origins[position]),
+                    digest: BucketDigest(
+                        newestUnit: words[BucketDigest.units + 1], cells: Array(words.prefix(BucketDigest.units)),
+                        older: words[BucketDigest.units]))
+            }
+        }
+    }
+
+    package static func differences(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [BucketIndex] {
+        try unpack(bytes, peercache__compare__init) { message throws(WireError) in
+            guard message.n_buckets <= BucketSummary.countMax else { throw .tooManyItems }
+            return try all(message.buckets, message.n_buckets) { BucketIndex(index: $0) }
+        }
+    }
+}

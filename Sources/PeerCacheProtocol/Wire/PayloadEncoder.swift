@@ -1,0 +1,94 @@
+internal import CPeerWire
+internal import CProtobufC
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// Encodes the payloads of messages about slots. `PayloadDecoder` decodes them.
+package enum PayloadEncoder {
+    package static func pull(_ request: PullRequest) -> [UInt8] {
+        packed(peercache__pull__init) { message, arena in
+            message.bucket = UInt32(request.bucket)
+            message.bucket_only = request.isBucketOnly ? 1 : 0
+            (message.n_slots, message.slots) = arena.repeated(request.slots.map { UInt32($0.index) })
+        }
+    }
+
+    package static func reportRequest(_ slots: SlotSet, isMissed: Bool = false) -> [UInt8] {
+        packed(peercache__claim__init) { message, arena in
+            message.missed = isMissed ? 1 : 0
+            message.slots = arena.data(slots.bytes)
+        }
+    }
+
+    package static func reportResponse(
+        _ response: ReportResponse, clearWatermarks: [(cache: [UInt8], floor: Stamp)], tags: [LegacyTagRemoval] = []
+    ) -> [UInt8] {
+        packed(peercache__claim_answer__init) { message, arena in
+            message.complete = arena.data(response.complete.bytes)
+            message.partial = arena.data(response.partial.bytes)
+            (message.n_owned, message.owned) = arena.messages(ownerships(response.owned, arena))
+            (message.n_floors, message.floors) = arena.messages(cacheWatermarks(clearWatermarks, arena))
+            message.tag_removals = arena.data(bytes(tags))
+            message.report = arena.data(response.report?.bytes ?? [])
+        }
+    }
+
+    static func bytes(_ removals: [LegacyTagRemoval]) -> [UInt8] {
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(removals.count * LegacyTagRemoval.wireBytes)
+        for removal in removals {
+            bytes.append(littleEndian: removal.place)
+            bytes.append(littleEndian: removal.clock)
+        }
+        return bytes
+    }
+
+    static func ownerships(_ times: [SlotsSince], _ arena: BumpArena) -> [Peercache__Ownership] {
+        times.map { time in
+            var message = empty(peercache__ownership__init)
+            (message.since, message.slots) = (time.since, arena.data(time.slots.bytes))
+            return message
+        }
+    }
+
+    static func cacheWatermarks(_ watermarks: [(cache: [UInt8], floor: Stamp)], _ arena: BumpArena) -> [Peercache__CacheFloor] {
+        watermarks.map { cache, watermark in
+            var message = empty(peercache__cache_floor__init)
+            (message.cache, message.clock, message.origin) = (arena.data(cache), watermark.clock, watermark.origin)
+            return message
+        }
+    }
+
+    package static func compare(_ summaries: [BucketSummary]) -> [UInt8] {
+        packed(peercache__compare__init) { message, arena in
+            let words = summaries.flatMap { $0.digest.cells + [$0.digest.older, $0.digest.newestUnit] }
+            (message.n_buckets, message.buckets) = arena.repeated(summaries.map { UInt32($0.index.index) })
+            (message.n_words, message.words) = arena.repeated(words)
+            (message.n_floor_clocks, message.floor_clocks) = arena.repeated(summaries.map(\.watermark.clock))
+            (message.n_floor_origins, message.floor_origins) = arena.repeated(summaries.map(\.watermark.origin))
+        }
+    }
+
+    package static func differences(_ buckets: [BucketIndex]) -> [UInt8] {
+        packed(peercache__compare__init) { message, arena in
+            (message.n_buckets, message.buckets) = arena.repeated(buckets.map { UInt32($0.index) })
+        }
+    }
+
+    /// Encodes the message that `fill` sets up. Its fields may point into the arena.
+    static func packed<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void, _ fill: (inout Message, BumpArena) -> Void)
+        -> [UInt8]
+    {
+        BumpArena.withTemporary { arena in
+            var message = empty(initialize), bytes: [UInt8] = []
+            fill(&message, arena)
+            withUnsafePointer(to: &message) { message in
+                let base = WireEncoder.base(of: message)
+                bytes.append(protobuf_c_message_get_packed_size(base)) {
+                    protobuf_c_message_pack(base, $0.assumingMemoryBound(to: UInt8.self))
+                }
+            }
+            return bytes
+        }
+    }
+}

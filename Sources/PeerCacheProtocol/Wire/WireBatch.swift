@@ -1,0 +1,174 @@
+internal import CPeerWire
+internal import CProtobufC
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// An entry of a transfer batch. Its pointers are valid only during the call that receives it.
+package struct WireEntry {
+    package enum Kind: UInt32, Sendable {
+        case value = 0
+        case tombstone = 1
+        /// The value is too large for the batch, and must be fetched individually.
+        case deferred = 2
+    }
+    /// The index of the entry's cache in the cache names that ``PayloadDecoder/page(_:_:)`` passes with each bucket.
+    package var cache: Int
+    package var key: UnsafeRawBufferPointer
+    package var value: UnsafeRawBufferPointer
+    package var tags = ValueTags.empty
+    package var stamp: Stamp
+    /// The time to live, measured from the stamp, or `nil` if the entry does not expire.
+    package var ttlMilliseconds: UInt64?
+    package var kind: Kind
+}
+
+/// A request for a transfer batch of some slots.
+package struct PullRequest: Hashable, Sendable {
+    package static let slotsMax = 64
+
+    package var slots: [Slot]
+    /// The bucket at which to start in the first slot, from 0 to 7.
+    package var bucket: Int
+    /// Whether only that one bucket is requested.
+    package var isBucketOnly: Bool
+
+    package init(slots: [Slot], bucket: Int, isBucketOnly: Bool = false) {
+        self.slots = slots
+        self.bucket = bucket
+        self.isBucketOnly = isBucketOnly
+    }
+}
+
+/// Builds the transfer batch for a `PullRequest` by adding whole buckets until the batch is full.
+package struct BatchBuilder: ~Copyable {
+    /// A batch accepts no more buckets once it has this many bytes or entries. If the byte target is reached within a bucket, that bucket's
+    /// remaining values are deferred.
+    package static let bytesTarget = 64 * 1024
+    package static let entriesTarget = 1_000
+    /// Larger values are deferred.
+    package static let valueBytesMax = 16 * 1024
+
+    private(set) var bytes: [UInt8] = []
+    private(set) var hasWatermarks = false
+    private var entryCount = 0
+    private var names: [[UInt8]] = []
+    private var indices: [UInt16: UInt32] = [:]
+    /// The entries of the current bucket. They point into ``arena``, where they take ``entryBytes``.
+    private var entries: [Peercache__Entry] = []
+    private var entryBytes = 0
+    private let arena = BumpArena()
+
+    package init() { arena.reset(cap: .max) }
+
+    package var isFull: Bool { bytes.count >= Self.bytesTarget || entryCount >= Self.entriesTarget }
+
+    /// The size of the largest value that the batch still accepts.
+    package var valueBytesMax: Int {
+        bytes.count + entryBytes >= Self.bytesTarget ? 0 : Self.valueBytesMax
+    }
+
+    /// Adds an entry to the current bucket. `name` is called once for each cache.
+    /// - Parameter content: The tags followed by the value, or `nil` if the value is too large for the batch.
+    package mutating func add(
+        _ cache: CacheIndex, _ key: UnsafeRawBufferPointer, _ content: UnsafeRawBufferPointer?, _ info: EntryInfo, name: () -> [UInt8]
+    ) {
+        var entry = makeEntry(cache, info.stamp, name: name)
+        let kind: WireEntry.Kind = info.isTombstone ? .tombstone : content == nil ? .deferred : .value
+        (entry.key, entry.kind, entry.ttl_ms) = (arena.data(key), kind.rawValue, WireEncoder.encoded(info.ttlMilliseconds))
+        if info.isAbsence {
+            entry.value = arena.data(WireAbsence.value)
+        } else if let (tags, value) = content.map(info.split) {
+            (entry.tags, entry.value) = (arena.data(tags), arena.data(value))
+            if let legacyTags = tags.isEmpty ? [] : LegacyTags.encode(tags) {
+                entry.legacy_tags = arena.data(legacyTags)
+            } else {
+                // A legacy peer must read this entry as a removal.
+                (entry.hidden_value, entry.value, entry.kind) = (entry.value, ProtobufCBinaryData(), WireEntry.Kind.tombstone.rawValue)
+            }
+        } else if info.sourceVersion > 0 {
+            entry.value = withUnsafeBytes(of: info.sourceVersion.bigEndian) { arena.data($0) }
+        }
+        entryBytes += entry.key.len + entry.tags.len + entry.legacy_tags.len + entry.value.len + entry.hidden_value.len
+        entries.append(entry)
+    }
+
+    private mutating func makeEntry(_ cache: CacheIndex, _ stamp: Stamp, name: () -> [UInt8]) -> Peercache__Entry {
+        var entry = empty(peercache__entry__init)
+        (entry.stamp_clock, entry.stamp_origin) = (stamp.clock, stamp.origin)
+        entry.cache = indices[cache.value] ?? UInt32(names.count)
+        if entry.cache == names.count {
+            indices[cache.value] = entry.cache
+            names.append(name())
+        }
+        return entry
+    }
+
+    /// Ends the current bucket. It is omitted if it has neither entries nor an eviction watermark.
+    /// - Parameter gathered: The separate watermarks of caches that this peer is still fetching.
+    package mutating func end(
+        _ bucket: BucketIndex, watermark: Stamp, cacheWatermarks: [(cache: CacheIndex, floor: Stamp)] = [],
+        name: (CacheIndex) -> [UInt8] = { _ in [] }
+    ) {
+        guard !entries.isEmpty || watermark > .zero else { return }
+        hasWatermarks = hasWatermarks || watermark > .zero
+        let floors = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
+        var message = empty(peercache__bucket__init)
+        message.index = UInt32(bucket.index)
+        (message.floor_clock, message.floor_origin) = (watermark.clock, watermark.origin)
+        (message.n_entries, message.entries) = arena.messages(entries)
+        (message.n_gathered, message.gathered) = arena.messages(floors)
+        WireEncoder.pack(&message, field: 2) { bytes.append($0, $1) }
+        entryCount += entries.count + floors.count
+        entries.removeAll(keepingCapacity: true)
+        entryBytes = 0
+        arena.reset(cap: .max)
+    }
+
+    /// Returns the encoded batch.
+    /// - Parameters:
+    ///   - slots: The number of finished slots.
+    ///   - next: The bucket at which the first unfinished slot continues.
+    ///   - watermarks: The caches' own watermarks, which limit those of the buckets.
+    package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], floor: Stamp)] = []) -> [UInt8] {
+        // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
+        let head = PayloadEncoder.packed(peercache__page__init) { [names] page, arena in
+            (page.slots, page.next) = (UInt32(slots), UInt32(next))
+            (page.n_caches, page.caches) = arena.repeated(names.map { arena.data($0) })
+            (page.n_watermarks, page.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
+        }
+        return head + bytes
+    }
+}
+
+extension [UInt8] {
+    mutating func append(littleEndian number: some FixedWidthInteger) {
+        Swift.withUnsafeBytes(of: number.littleEndian) { append(contentsOf: $0) }
+    }
+
+    mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
+        if count == 0 { return }  // All empty arrays share their storage, so setting its count would be reported as a data race.
+        self += [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
+            if let base = buffer.baseAddress { write(UnsafeMutableRawPointer(base)) }
+            initialized = count
+        }
+    }
+}
+
+extension EntryInfo {
+    /// The time to live from the stamp, in milliseconds. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)`` gives the
+    /// same expiry.
+    package var ttlMilliseconds: UInt64? {
+        guard let expiry else { return nil }
+        let ticks = UInt64(Swift.max(0, Tick(milliseconds: stamp.milliseconds).distance(to: expiry)))
+        let milliseconds = ticks * Tick.milliseconds
+        return milliseconds - Swift.min(milliseconds, stamp.milliseconds % Tick.milliseconds)
+    }
+}
+
+/// Encodes a cached absence as a removal with a one-byte payload. Older peers treat it as a plain removal, and run their loader.
+package enum WireAbsence {
+    package static let value: [UInt8] = [1]
+
+    /// Whether a removal with this payload is a cached absence.
+    package static func isAbsence(by value: UnsafeRawBufferPointer) -> Bool { value.count == 1 }
+}

@@ -1,0 +1,201 @@
+/// Tracks a peer's lifecycle from creation to shutdown. Cache operations use it to wait until the peer has joined its cluster.
+package final class PeerLifecycle: Sendable {
+    package enum Phase: Sendable {
+        /// `run()` has not been called.
+        case idle
+        /// `run()` has been called, or the peer is restarting with a new ID, and it is not listening yet.
+        case starting
+        /// The peer is listening, but is still discovering or placing other peers. An observer is in this phase while it knows of no peer
+        /// that holds slots. Operations wait, because the other peers would not see their writes. They share a single `requestTimeout`,
+        /// which ends at `waitingEnds` (in monotonic nanoseconds, or `nil` if no operation has waited yet).
+        case discovering(PeerTransport, waitingEnds: Int64?)
+        /// The peer has joined its cluster.
+        case running(PeerTransport)
+        /// The peer has no network and owns all keys. This is used in unit tests.
+        /// - Parameter isRun: Whether `run()` has been called, which is optional for such a peer.
+        case alone(isRun: Bool)
+        /// The peer is handing off its slots.
+        /// - Parameter speaksAsOwner: Whether the peer had joined its cluster before it began to stop.
+        case stopping(PeerTransport, speaksAsOwner: Bool)
+        /// The peer has stopped and cannot be restarted.
+        case stopped
+    }
+
+    private let phase = Lock(Phase.idle)
+    /// Whether the phase is `running` or `alone`. Every operation checks this, so it is readable without the lock.
+    private let isOpen = Atomic(false)
+    private let hasWarned = Atomic(false)
+    private let hasBeenKilled = Atomic(false)
+    private let isStopRequested = Atomic(false)
+    private let hasRun = Atomic(false)
+    /// Wakes `run()` when a stop is requested, and `stop()` when the shutdown is complete.
+    private let ends = ChangeSignal()
+    private let changes: ChangeSignal
+    private let startTimeout: Duration
+    private let logger: Logger
+
+    /// - Parameter startTimeout: How long an operation waits for the peer to start.
+    init(changes: ChangeSignal, startTimeout: Duration, logger: Logger) {
+        self.changes = changes
+        self.startTimeout = startTimeout
+        self.logger = logger
+    }
+
+    package var currentPhase: Phase { phase.withLock { $0 } }
+
+    /// Whether the peer has joined its cluster or runs alone. This is cheap enough to check on every operation.
+    package var isRunning: Bool { isOpen.load(ordering: .acquiring) }
+
+    package var isAlone: Bool { if case .alone = currentPhase { true } else { false } }
+
+    /// Whether a test is simulating a crash, in which case the peer stops without notifying the other members.
+    package var isKilled: Bool { hasBeenKilled.load(ordering: .relaxed) }
+
+    package func kill() { hasBeenKilled.store(true, ordering: .relaxed) }
+
+    package var isStopped: Bool { phase.withLock { if case .stopped = $0 { true } else { false } } }
+
+    /// The transport, or `nil` if the peer is not listening.
+    package var transport: PeerTransport? {
+        switch currentPhase {
+        case .idle, .starting, .alone, .stopped: nil
+        case .discovering(let transport, _), .running(let transport), .stopping(let transport, _): transport
+        }
+    }
+
+    /// Whether the peer has joined, so that its responses as an owner can be trusted. Until its placement includes the peers that it has
+    /// discovered or been contacted by, it considers itself the owner of every key but has no data.
+    package var hasJoined: Bool {
+        if isOpen.load(ordering: .acquiring) { return true }
+        return switch currentPhase {
+        case .running, .alone: true
+        case .stopping(_, let speaksAsOwner): speaksAsOwner
+        case .idle, .starting, .discovering, .stopped: false
+        }
+    }
+
+    // MARK: Transitions
+
+    package func enter(_ next: Phase) { transition { _ in next } }
+
+    /// Records the call to `run()`. Returns `false` if it was already called, or if the peer was stopped first (`wasStoppedBeforeRun`).
+    package func start() -> Bool {
+        let starts = transition { phase in
+            switch phase {
+            case .idle: .starting
+            case .alone(isRun: false): .alone(isRun: true)
+            default: nil
+            }
+        }
+        if starts { hasRun.store(true, ordering: .releasing) }
+        return starts
+    }
+
+    package var wasStoppedBeforeRun: Bool { isStopped && !hasRun.load(ordering: .acquiring) }
+
+    /// Requests a shutdown. Returns `false` if `run()` has not been called yet, in which case the peer never starts.
+    package func requestStop() -> Bool {
+        isStopRequested.store(true, ordering: .releasing)
+        let neverRuns = transition { phase in
+            switch phase {
+            case .idle, .alone(isRun: false): .stopped
+            default: nil
+            }
+        }
+        ends.notify()
+        return !neverRuns
+    }
+
+    /// Waits until a shutdown is requested or the task is cancelled.
+    package func waitForStopRequest() async { await ends.wait { isStopRequested.load(ordering: .acquiring) } }
+
+    /// Signals that all of the peer's tasks have ended.
+    package func signalStopped() { ends.notify() }
+
+    /// Waits until the peer has stopped or the task is cancelled.
+    package func waitUntilStopped() async { await ends.wait { isStopped } }
+
+    /// Moves from `discovering` to `running`, or back if `isFound` is `false`. This has no effect once the peer has begun to stop.
+    package func setJoined(_ isFound: Bool) {
+        transition { phase in
+            switch phase {
+            case .discovering(let transport, _) where isFound: .running(transport)
+            case .running(let transport) where !isFound: .discovering(transport, waitingEnds: nil)
+            default: nil
+            }
+        }
+    }
+
+    package func stop(_ transport: PeerTransport) {
+        transition { phase in
+            if case .running = phase { return .stopping(transport, speaksAsOwner: true) }
+            return .stopping(transport, speaksAsOwner: false)
+        }
+    }
+
+    /// Moves to the phase that `next` returns, or keeps the current one if it returns `nil`. Returns whether a transition was made.
+    @discardableResult
+    private func transition(_ next: (Phase) -> Phase?) -> Bool {
+        let hasChanged = phase.withLock { phase in
+            guard let next = next(phase) else { return false }
+            phase = next
+            switch next {
+            case .running, .alone: isOpen.store(true, ordering: .releasing)
+            case .idle, .starting, .discovering, .stopping, .stopped: isOpen.store(false, ordering: .releasing)
+            }
+            return true
+        }
+        if hasChanged { changes.notify() }
+        return hasChanged
+    }
+
+    // MARK: Waiting
+
+    /// Waits until the peer has joined its cluster, or until discovery has taken so long that operations should fall back on the loader.
+    /// - Throws: `.notRunning`, `.shuttingDown` or `CancellationError`.
+    package func waitUntilStarted() async throws {
+        if isOpen.load(ordering: .acquiring) { return }
+        let waitDeadline = ClusterClock.monotonicNanoseconds &+ startTimeout.nanosecondsSaturating
+        while true {
+            switch currentPhase {
+            case .running, .alone, .stopping: return
+            case .stopped: throw EngineError(.shuttingDown, "The peer has stopped.")
+            case .discovering:
+                guard await changes.wait(until: sharedDeadline(waitDeadline), for: { !isSearching }) else {
+                    return try Task.checkCancellation()
+                }
+            case .idle, .starting:
+                guard await changes.wait(until: waitDeadline, for: { !isAboutToStart }) else {
+                    try Task.checkCancellation()
+                    warnIfIdle()
+                    throw EngineError(
+                        .notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
+                }
+            }
+        }
+    }
+
+    private var isSearching: Bool { if case .discovering = currentPhase { true } else { false } }
+
+    private var isAboutToStart: Bool {
+        switch currentPhase {
+        case .idle, .starting: true
+        case .discovering, .running, .alone, .stopping, .stopped: false
+        }
+    }
+
+    /// Returns the deadline that all waiting operations share. The first operation to wait sets it to `own`.
+    private func sharedDeadline(_ own: Int64) -> Int64 {
+        phase.withLock { phase in
+            guard case .discovering(let transport, let shared) = phase else { return own }
+            if shared == nil { phase = .discovering(transport, waitingEnds: own) }
+            return min(own, shared ?? own)
+        }
+    }
+
+    /// Logs a one-time warning if `run()` was never called, because web frameworks often hide the errors that operations throw.
+    private func warnIfIdle() {
+        guard case .idle = currentPhase, !hasWarned.exchange(true, ordering: .relaxed) else { return }
+        logger.warning("A cache is in use, but its peer was never run; call `run()` in a task, or add the peer to a ServiceGroup")
+    }
+}

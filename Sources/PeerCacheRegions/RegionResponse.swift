@@ -1,0 +1,40 @@
+internal import PeerCacheEngine
+
+/// The response of a key's owner in another region to an `outdate` request. It decides whether the new value may be sent there.
+enum RegionResponse: Hashable, Sendable {
+    /// The owner did not acknowledge the request.
+    case none
+    /// The owner has dropped any older value, or stored the value that was sent. The stamp is the key's latest known stamp in that region,
+    /// or zero if the cache there does not accept values.
+    case done(Stamp)
+    /// The owner has dropped any older value, but its region may have a write of the key that has not reached this region yet.
+    case possibleConflict(Stamp)
+    /// The key's latest known stamp has changed since the previous response.
+    case stampChanged
+
+    /// Whether the next request should wait for a while.
+    var needsDelay: Bool {
+        switch self {
+        case .none, .possibleConflict: true
+        case .done, .stampChanged: false
+        }
+    }
+
+    enum Step: Hashable, Sendable {
+        case sendValue(seen: Stamp)
+        /// Repeat the request after a short delay.
+        case ask(seen: Stamp)
+        case stop
+    }
+
+    /// Decides whether to send the value. If both regions wrote the key, both must drop it and reload it from the database. The value is
+    /// therefore sent only if it has survived all earlier invalidations from the other region.
+    /// - Parameter isHeld: Whether this region still has the value, checked after the response arrived.
+    func next(isHeld: Bool) -> Step {
+        switch self {
+        case .done(let seen) where seen > .zero && isHeld: .sendValue(seen: seen)
+        case .possibleConflict(let seen) where isHeld: .ask(seen: seen)
+        case .none, .done, .possibleConflict, .stampChanged: .stop
+        }
+    }
+}

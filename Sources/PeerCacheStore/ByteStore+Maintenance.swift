@@ -1,0 +1,142 @@
+package import PeerCacheCore
+internal import Synchronization
+
+extension ByteStore {
+    /// The progress that ``sweep(now:bytesMax:)`` keeps between calls.
+    struct SweepState: Sendable {
+        /// The next shard to evict from after the limit was lowered, or to collect tombstones from.
+        var hand = 0
+        /// The values of ``ByteStore/clearCount`` at the start of the current pass over all shards, and of the last completed pass.
+        var clearCountAtPassStart = 0
+        var clearCountSwept = 0
+        /// The shard that the current pass has reached. The pass is complete at ``ByteStore/shardCount``.
+        var clearingShard = Int.max
+        var startsShard = false
+    }
+
+    private static let dropsPerLock = 64
+    private static let scansPerLock = 1024
+
+    /// Drops up to `entriesMax` expired entries and returns their number. It visits the shards round-robin, and drops at most 64 entries
+    /// each time it holds a lock. Call it regularly, so that an idle store also frees memory.
+    package func expire(now: Tick, entriesMax: Int) -> Int {
+        var (dropped, idle) = (0, 0)
+        while idle < shardCount, dropped < entriesMax {
+            let hand = expiryHand.wrappingAdd(1, ordering: .relaxed).oldValue
+            let dropsMax = min(Self.dropsPerLock, entriesMax - dropped)
+            let slice = cells[hand & (shardCount - 1)].withLock { shard in
+                shard.wheel.isBehind(now) ? shard.expire(now: now, dropsMax: dropsMax, scanMax: Self.scansPerLock) : nil
+            }
+            dropped += slice?.dropped ?? 0
+            idle = slice?.isComplete ?? true ? idle + 1 : 0
+        }
+        return dropped
+    }
+
+    /// Performs background maintenance until about `bytesMax` bytes have been dropped or examined, and returns whether work remains.
+    /// In order, it resizes the eviction policy's tables, evicts down to a lowered limit, drops the oldest tombstones if they exceed 5 % of
+    /// the limit, and drops the entries of cleared caches.
+    package func sweep(now: Tick, bytesMax: Int) -> Bool {
+        sweepState.withLock { state in
+            var left = bytesMax
+            return resizePolicyTables(&left) || shrink(&state, &left) || collect(&state, &left) || clear(&state, &left)
+        }
+    }
+
+    /// Changes the memory limit. It applies to allocations at once, and ``sweep(now:bytesMax:)`` frees any excess later. The limit is
+    /// raised to the store's minimum, which is 1 to 8 MiB depending on the initial limit, and at least 64 KiB per shard.
+    package func setLimit(_ bytes: Int) {
+        let isLower = bytes < shared.budget.pointee.limit
+        shared.budget.pointee.setLimit(max(minimumLimit, bytes))
+        if isLower { for number in 0..<shardCount { cells[number].withLock { $0.order.expectNothing() } } }
+    }
+
+    /// The store's statistics. Collecting them takes O(shards × caches) and locks one shard at a time.
+    package var memory: StoreStatistics {
+        var memory = StoreStatistics()
+        memory.limit = shared.budget.pointee.limit
+        memory.counted = shared.budget.pointee.usedBytes
+        for cache in 0..<UInt16(shared.caches.pointee.count) { memory.charged += usage(of: CacheIndex(cache)).bytes }
+        for number in 0..<shardCount {
+            let (counts, slots) = cells[number].withLock { ($0.counts, $0.slots.heldCount) }
+            memory.entries += counts.entries - counts.tombstones
+            memory.tombstones += counts.tombstones
+            memory.slotsHeld += slots
+            memory.evictions += counts.evictions
+            memory.expiries += counts.expiries
+            memory.collections += counts.collections
+        }
+        return memory
+    }
+
+    // MARK: Sweep phases, each of which returns whether it has work left
+
+    /// Returns pages to the system until the store is within its limit. It starts with free pages, and then evicts round-robin.
+    private func shrink(_ state: inout SweepState, _ left: inout Int) -> Bool {
+        var idle = 0
+        while shared.budget.pointee.isExceeded, idle < shardCount {
+            if shared.arena.pointee.trim(shared.budget.pointee) > 0 { continue }
+            if left <= 0 { return true }
+            let slice = cells[state.hand & (shardCount - 1)].withLock { $0.freePages(1, dropsMax: Self.dropsPerLock) }
+            idle = slice.dropped == 0 && slice.pages == 0 ? idle + 1 : 0
+            left -= slice.bytes
+            state.hand &+= 1
+        }
+        return false
+    }
+
+    private func collect(_ state: inout SweepState, _ left: inout Int) -> Bool {
+        var idle = 0
+        while shared.budget.pointee.hasTooManyTombstones, idle < shardCount {
+            if left <= 0 { return true }
+            let slice = cells[state.hand & (shardCount - 1)].withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
+            idle = slice.dropped == 0 ? idle + 1 : 0
+            left -= slice.bytes
+            state.hand &+= 1
+        }
+        return false
+    }
+
+    /// Shrinks sketches that have become too large, and grows those that were refused memory earlier, evicting values if necessary.
+    private func resizePolicyTables(_ left: inout Int) -> Bool {
+        for number in 0..<shardCount {
+            let memory = BudgetedMemory(shared)
+            while let isGranted = cells[number].withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
+                if left <= 0 { return true }
+                left -= Arena.pageBytes
+                if isGranted { continue }
+                if shared.budget.pointee.isExceeded { break }  // Sketches will shrink as values are evicted.
+                guard freePages(1, from: number, except: nil) > 0 else { return false }
+                // Small sketches and removal cause tables are allocated on the heap, so free pages must go back to the system.
+                _ = shared.arena.pointee.trim(shared.budget.pointee, for: BudgetedMemory.heapCharge(LineTable.pieceBytes))
+            }
+        }
+        return false
+    }
+
+    /// Drops cleared entries in one pass over all shards after the latest clear. One pass is enough, because every write checks the cache's
+    /// watermark under its shard's lock, so no cleared entry can be inserted later.
+    private func clear(_ state: inout SweepState, _ left: inout Int) -> Bool {
+        let raised = clearCount.load(ordering: .acquiring)
+        if state.clearCountAtPassStart != raised {  // Restart, because the current pass may have skipped entries that are now cleared.
+            state.clearCountAtPassStart = raised
+            state.clearingShard = 0
+            state.startsShard = true
+        }
+        while state.clearCountSwept != raised {
+            if left <= 0 { return true }
+            let starts = state.startsShard
+            let bytesMax = left
+            let slice = cells[state.clearingShard].withLock { shard in
+                if starts { shard.startClearing() }
+                return shard.dropCleared(scanMax: Self.scansPerLock, bytesMax: bytesMax)
+            }
+            left -= slice.bytes + (slice.examined - slice.dropped) * EntryRef.bytes
+            state.startsShard = slice.isComplete
+            guard slice.isComplete else { continue }
+            state.clearingShard += 1
+            if state.clearingShard == shardCount { state.clearCountSwept = raised }
+        }
+        return false
+    }
+}

@@ -1,0 +1,80 @@
+package import PeerCacheCore
+
+/// Describes why and when a key lost its value. The engine uses it to report the cause of a miss.
+package struct RemovalRecord: Hashable, Sendable {
+    package var cause: RemovalCause
+    /// The cluster time of the removal. If the exact time is unknown, this is the latest time at which it can have happened.
+    package var at: Tick
+    /// The stamp of an explicit removal. It is only known while the key still has a tombstone or a cleared entry.
+    package var stamp: Stamp?
+}
+
+extension ByteStore {
+    /// Returns why a key has no value or, if it has one, why its previous value was removed. This takes O(1), under the shard's lock.
+    /// Returns `nil` if the key was never stored here or was removed long ago. Pass the same `now` as for a read.
+    package func lastRemoval(_ id: KeyID, _ key: RawSpan, now: Tick) -> RemovalRecord? {
+        withShard(of: id, key) { $0.lastRemoval(id, $1, now: now) }
+    }
+
+    /// Estimates how the hit count would change with half and with double the memory.
+    /// - Parameter memory: The current statistics of this store.
+    package func missRatioEstimate(_ memory: StoreStatistics) -> MissRatioEstimate {
+        // Overhead such as partly filled pages and sketches is proportional to the limit. The fixed tables are not.
+        let rest = Double(max(0, memory.counted - memory.charged - fixedBytes)) / Double(max(1, memory.limit))
+        // Caches with a quota are not sampled, and their size does not depend on the limit.
+        let bounded = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }
+        func room(_ limit: Int, shards: Int) -> Int {
+            max(0, limit - Int(rest * Double(limit)) - bounded - FixedLayout(limit: limit, shards: shards).bytes)
+        }
+        return shared.sample.pointee.outlook(
+            ModelCapacities(
+                half: room(memory.limit / 2, shards: max(1, shardCount / 2)), same: room(memory.limit, shards: shardCount),
+                double: room(2 * memory.limit, shards: shardCount)))
+    }
+}
+
+extension Shard {
+    func lastRemoval(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> RemovalRecord? {
+        let handle = find(id, key)
+        if handle != 0 {
+            let entry = entries[handle]
+            switch causeIfUnreadable(entry, now: now) {
+            case .expired: return RemovalRecord(cause: .expired, at: Tick(entry.expiry))
+            case .removed:
+                let stamp = entry.state.isTombstone ? entry.stamp : shared.caches.pointee.watermark(entry.cache)
+                return RemovalRecord(cause: .removed, at: Tick(milliseconds: stamp.milliseconds), stamp: stamp)
+            case let cause?: return RemovalRecord(cause: cause, at: now)
+            case nil: break
+            }
+        }
+        return order.removalCauses.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { RemovalRecord(cause: $0.fate, at: $0.at) }
+    }
+
+    /// Returns why reads miss this entry, or `nil` if it is readable or records an absent value.
+    func causeIfUnreadable(_ entry: EntryRef, now: Tick) -> RemovalCause? {
+        if entry.state.isTombstone { return .removed }
+        if entry.isAbsence { return nil }
+        if isCleared(entry) { return entry.tagCount > 0 && hasRemovedTag(entry) ? .tagged : .removed }
+        return entry.isExpired(at: now) ? .expired : nil
+    }
+
+    /// Returns the cause to record when the entry is dropped, or `nil` if the entry records an absent value.
+    func cause(of entry: EntryRef, _ reason: DropReason) -> RemovalCause? {
+        if let cause = causeIfUnreadable(entry, now: now) { return cause }
+        if entry.isAbsence { return nil }
+        switch reason {
+        case .evicted, .discarded: return .evicted
+        case .expired, .due: return .expired
+        case .collected, .cleared, .requested: return .removed
+        }
+    }
+
+    /// Reports a write to the miss ratio models if the key is sampled. Caches with a quota are left out, because they cannot grow.
+    @inline(__always)
+    func recordSample(of request: WriteRequest, _ entry: EntryRef, _ expiry: Tick?) {
+        let hash = request.id.hash, sample = shared.sample
+        guard sample.pointee.isSampled(hash) else { return }
+        if request.isTombstone || order.hasSet(of: entry.cache) { return sample.pointee.removed(hash) }
+        sample.pointee.recordWrite(hash, cost: charge(entry), expiry: expiry, explicit: request.isExplicit)
+    }
+}

@@ -1,0 +1,319 @@
+internal import PeerCacheCore
+
+/// Decides which value of a shard is evicted next, and tracks how old the oldest value is and why values were removed.
+///
+/// There is one shared list set, and one for each cache with a quota. Once a cache is known to be reloadable, the values that exist only
+/// in the cache move from the shared set to one of their own, so that they can be evicted last (`Protocol.md, "Isolation of caches"`).
+struct EvictionOrder: ~Copyable {
+    /// The size of the table that records when each era began.
+    static let tableBytes = 256 * MemoryLayout<UInt32>.stride
+    /// The maximum number of caches that can have a quota at the same time.
+    static let quotasMax = 64
+
+    private let kind: PolicyKind
+    private let isExact: Bool
+    private var clock = EraClock()
+    /// The shared list set, followed by one for each element of ``owners``.
+    private var sets: UnsafeMutablePointer<EvictionPolicy>
+    private var owners: [UInt16] = []
+    /// The element of ``owners`` that represents all caches that have no quota and are not reloadable.
+    private static let cacheOnly = UInt16.max
+    /// Whether each cache is reloadable, by cache index. The array is empty until the first cache is marked as reloadable.
+    private var reloadable: [Bool] = []
+    /// Whether the next victim is a reloadable value, because the other values take at most half of the shard.
+    private(set) var evictsReloadableFirst = false
+    var removalCauses = RemovalCauseTable()
+    /// The position of the set with the least recently used value. It is refreshed periodically, and only matters with several sets.
+    private var oldestPosition = 0
+    private var callsUntilRefresh = 0
+    /// Whether the last attempt to grow a sketch or the table of removal causes was refused memory.
+    private var isRefused = false
+    private let published: HitFilter
+    private let eraStartTimes: UnsafeMutablePointer<UInt32>
+
+    /// - Parameters:
+    ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit.
+    ///   - entriesExpected: A low estimate of the number of entries when memory is full.
+    ///   - table: Points to ``tableBytes`` zeroed bytes that outlive this value.
+    init(
+        _ kind: PolicyKind, isExact: Bool, entriesExpected: Int, published: HitFilter, table: UnsafeMutableRawPointer
+    ) {
+        self.kind = kind
+        self.isExact = isExact
+        self.published = published
+        sets = .allocate(capacity: 1)
+        sets.initialize(to: EvictionPolicy(kind, entriesExpected: entriesExpected, movesOnEveryHit: isExact))
+        eraStartTimes = table.bindMemory(to: UInt32.self, capacity: 256)
+        switch kind {
+        case .lru: if isExact { published.setEachHit() }
+        case .tinyLFU: published.setUnsaturated()
+        }
+    }
+
+    /// Frees all memory. This must be called before the value is destroyed.
+    mutating func deallocate(_ memory: BudgetedMemory) {
+        removalCauses.removeAll(memory)
+        for position in 0..<setCount { sets[position].releaseMemory(memory) }
+        sets.deinitialize(count: setCount)
+        sets.deallocate()
+    }
+
+    // MARK: Events
+
+    /// Adds a value that is not in any list. `count` is the number of values and tombstones in the shard.
+    @inline(__always)
+    mutating func inserted(_ handle: UInt32, explicit: Bool, count: Int, now: Tick, _ entries: EntryMemory) {
+        removalCauses.expect(entries: count)
+        if clock.inserted(entries: count) {
+            eraStartTimes[Int(clock.era)] = now.value
+            if kind == .lru, !isExact { published.set(clock.era) }
+        }
+        sets[position(handle, entries)].inserted(handle, explicit: explicit, era: clock.era, entries)
+    }
+
+    @inline(__always)
+    mutating func hit(_ handle: UInt32, _ entries: EntryMemory) {
+        sets[position(handle, entries)].hit(handle, era: clock.era, entries)
+    }
+
+    mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, _ entries: EntryMemory) {
+        sets[position(handle, entries)].replaced(handle, costBefore: costBefore, explicit: explicit, era: clock.era, entries)
+    }
+
+    @inline(__always)
+    mutating func removed(_ handle: UInt32, _ entries: EntryMemory) { sets[position(handle, entries)].removed(handle, entries) }
+
+    mutating func moved(to handle: UInt32, _ entries: EntryMemory) { sets[position(handle, entries)].moved(to: handle, entries) }
+
+    // MARK: Victims
+
+    /// Returns the next value to evict, or 0 if there is none but `spared`. The caller must evict it, because the policy assumes so.
+    /// - Parameter incoming: The cost of the value that needs the room, or 0 if the memory is needed elsewhere.
+    @inline(__always)
+    mutating func victim(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
+        owners.isEmpty
+            ? sets.pointee.victim(incoming: incoming, sparing: spared, era: clock.era, entries)
+            : victimOfSets(incoming: incoming, sparing: spared, entries)
+    }
+
+    /// Chooses a victim from the set with the least recently used value. Sets with a quota are included, because a quota reserves nothing.
+    private mutating func victimOfSets(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
+        let first = oldestSet(entries)
+        for step in 0..<setCount {
+            let victim = sets[(first + step) % setCount].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
+            if victim != 0 { return victim }
+        }
+        return 0
+    }
+
+    /// Returns a cache's next value to evict, or 0 if the cache has no quota or no value other than `spared`.
+    mutating func victim(of cache: UInt16, incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
+        guard let owner = owners.firstIndex(of: cache) else { return 0 }
+        return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
+    }
+
+    /// Returns the set with the least recently used value among those that may be evicted from. The result is reused for 64 calls.
+    private mutating func oldestSet(_ entries: EntryMemory) -> Int {
+        callsUntilRefresh -= 1
+        if callsUntilRefresh > 0, oldestPosition < setCount, sets[oldestPosition].oldest != 0 { return oldestPosition }
+        callsUntilRefresh = 64
+        var reloadableCost = 0, otherCost = 0
+        for position in 0..<setCount {
+            if isReloadable(set: position) { reloadableCost += sets[position].cost } else { otherCost += sets[position].cost }
+        }
+        evictsReloadableFirst = reloadableCost > 0 && otherCost <= reloadableCost
+        var oldest: UInt32? = nil
+        for position in 0..<setCount where sets[position].oldest != 0 && (!evictsReloadableFirst || isReloadable(set: position)) {
+            let tick = eraStartTimes[Int(entries.era(sets[position].oldest))]
+            if let oldest, Tick(oldest).distance(to: Tick(tick)) >= 0 { continue }
+            (oldestPosition, oldest) = (position, tick)
+        }
+        return min(oldestPosition, setCount - 1)
+    }
+
+    /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
+    /// this time. Eras wrap around, so a value that has not moved for more than 16 turnovers appears younger.
+    @inline(__always)
+    mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
+        let oldest = owners.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
+        return oldest == 0 ? nil : eraStartTimes[Int(entries.era(oldest))]
+    }
+
+    // MARK: Quotas
+
+    var setCount: Int { owners.count + 1 }
+
+    @inline(__always)
+    private func position(_ handle: UInt32, _ entries: EntryMemory) -> Int {
+        owners.isEmpty ? 0 : owners.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
+    }
+
+    /// Returns the position of the set that holds a cache's values if the cache has no quota.
+    private func sharedPosition(of cache: UInt16) -> Int { isReloadable(cache) ? 0 : (owners.firstIndex(of: Self.cacheOnly) ?? -1) + 1 }
+
+    /// Gives a cache its own list set, and moves its values there in their current order.
+    mutating func addSet(for cache: UInt16, _ entries: EntryMemory) {
+        appendSet(for: cache)
+        move(from: sharedPosition(of: cache), to: setCount - 1, entries) { $0 == cache }
+    }
+
+    private mutating func appendSet(for owner: UInt16) {
+        let larger = UnsafeMutablePointer<EvictionPolicy>.allocate(capacity: setCount + 1)
+        larger.moveInitialize(from: sets, count: setCount)
+        (larger + setCount).initialize(to: EvictionPolicy(kind, movesOnEveryHit: isExact))
+        sets.deallocate()
+        sets = larger
+        owners.append(owner)
+    }
+
+    /// Moves the matching caches' values to the corresponding lists of another set, and keeps their order.
+    private func move(from source: Int, to target: Int, _ entries: EntryMemory, where isMoved: (_ cache: UInt16) -> Bool) {
+        for list in sets[source].lists {
+            var handle = list.back
+            while handle != 0 {
+                let next = entries[handle].newer
+                if isMoved(entries[handle].cache) {
+                    sets[source].removed(handle, entries)
+                    sets[target].adopt(handle, queue: list.queue, entries)
+                }
+                handle = next
+            }
+        }
+    }
+
+    /// Removes a cache's own list set. Its values become the newest of the shared lists.
+    mutating func removeSet(of cache: UInt16, _ memory: BudgetedMemory, _ entries: EntryMemory) {
+        guard let owner = owners.firstIndex(of: cache) else { return }
+        let (position, last) = (owner + 1, setCount - 1)
+        move(from: position, to: sharedPosition(of: cache), entries) { _ in true }
+        sets[position].releaseMemory(memory)
+        (sets + position).deinitialize(count: 1)
+        if position < last { (sets + position).moveInitialize(from: sets + last, count: 1) }
+        owners.swapAt(owner, owners.count - 1)
+        owners.removeLast()
+        callsUntilRefresh = 0
+    }
+
+    func hasSet(of cache: UInt16) -> Bool { owners.contains(cache) }
+
+    /// The bytes charged for each additional list set.
+    static let setCharge = MallocSize.charge(MemoryLayout<EvictionPolicy>.stride)
+
+    // MARK: Reloadable values
+
+    private func isReloadable(_ cache: UInt16) -> Bool { Int(cache) < reloadable.count && reloadable[Int(cache)] }
+
+    private func isReloadable(set position: Int) -> Bool { position == 0 ? !reloadable.isEmpty : isReloadable(owners[position - 1]) }
+
+    /// Marks a cache's values as reloadable. The first call adds a set, for which the caller has reserved ``setCharge``.
+    mutating func setReloadable(_ cache: UInt16, _ entries: EntryMemory) {
+        let source = sharedPosition(of: cache), isFirst = reloadable.isEmpty
+        while reloadable.count <= Int(cache) { reloadable.append(false) }
+        reloadable[Int(cache)] = true
+        callsUntilRefresh = 0
+        if isFirst {
+            appendSet(for: Self.cacheOnly)
+            move(from: 0, to: setCount - 1, entries) { $0 != cache }
+        } else if source != 0 {
+            move(from: source, to: 0, entries) { $0 == cache }
+        }
+    }
+
+    // MARK: Memory
+
+    /// Whether a sketch or the table of removal causes needs resizing.
+    @inline(__always)
+    var isResizeDue: Bool { removalCauses.isResizeDue || kind != .lru && isSomeResizeDue }
+
+    private var isSomeResizeDue: Bool {
+        for position in 0..<setCount where sets[position].isResizeDue { return true }
+        return false
+    }
+
+    /// Calls ``resize(_:)``, unless the last call was refused memory. In that case the next sweep makes room and retries.
+    mutating func resizeUnlessRefused(_ memory: BudgetedMemory) {
+        if !isRefused { resize(memory) }
+    }
+
+    /// Discards the size estimates after the limit was lowered, so that the tables can shrink to fit the current entries.
+    mutating func expectNothing() {
+        removalCauses.resetSizeEstimate()
+        for position in 0..<setCount { sets[position].resetSizeEstimate() }
+    }
+
+    /// Resizes each table by one step. Returns `false` if memory was refused.
+    @discardableResult
+    mutating func resize(_ memory: BudgetedMemory) -> Bool {
+        var isGranted = !removalCauses.isResizeDue || removalCauses.resize(memory)
+        for position in 0..<setCount where sets[position].isResizeDue {
+            if !sets[position].resize(memory) { isGranted = false }
+        }
+        isRefused = !isGranted
+        return isGranted
+    }
+
+    /// The number of arena pages that the sketches and the removal causes use.
+    var pages: Int { (0..<setCount).reduce(removalCauses.pieces) { $0 + sets[$1].pieces } }
+
+    /// The bytes charged for the heap-allocated parts of those tables, and for the additional list sets.
+    var heapCharge: Int {
+        let bytes = (0..<setCount).reduce(removalCauses.bytes) { $0 + sets[$1].bytes }
+        return BudgetedMemory.heapCharge(bytes - pages * LineTable.pieceBytes) + owners.count * Self.setCharge
+    }
+
+    /// The lists of all sets, for the invariant check.
+    var lists: [PolicyList] { (0..<setCount).flatMap { sets[$0].lists } }
+}
+
+extension EntryMemory: PolicyEntries {
+    @inline(__always) package func hash(_ handle: UInt32) -> UInt32 { self[handle].hash }
+    @inline(__always) package func cost(_ handle: UInt32) -> Int { self[handle].charge(base) }
+    @inline(__always) package func newer(_ handle: UInt32) -> UInt32 { self[handle].newer }
+    @inline(__always) package func older(_ handle: UInt32) -> UInt32 { self[handle].older }
+    @inline(__always) package func setNewer(_ handle: UInt32, _ other: UInt32) { self[handle].newer = other }
+    @inline(__always) package func setOlder(_ handle: UInt32, _ other: UInt32) { self[handle].older = other }
+    @inline(__always) package func state(_ handle: UInt32) -> UInt8 { self[handle].state.bits }
+    @inline(__always) package func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
+        let entry = self[handle]
+        entry.state = EntryRef.State(bits: entry.state.bits & ~mask | bits & mask)
+    }
+    @inline(__always) package func era(_ handle: UInt32) -> UInt8 { self[handle].era }
+    @inline(__always) package func setEra(_ handle: UInt32, _ era: UInt8) { self[handle].era = era }
+}
+
+/// Allocates memory for sketches within the store's limit. Whole pieces are arena pages, and smaller ones come from the heap.
+struct BudgetedMemory: PolicyMemory {
+    let budget: UnsafeMutablePointer<ByteBudget>
+    let arena: UnsafeMutablePointer<Arena>
+
+    init(_ shared: StoreShared) {
+        budget = shared.budget
+        arena = shared.arena
+    }
+
+    func allocateLines(bytes: Int) -> UnsafeMutableRawPointer? {
+        if bytes == Arena.pageBytes {
+            let page = arena.pointee.take(budget.pointee)
+            return page == 0 ? nil : arena.pointee.base + Int(page) * Arena.pageBytes
+        }
+        return allocate(bytes: bytes)
+    }
+
+    func allocate(bytes: Int) -> UnsafeMutableRawPointer? {
+        guard budget.pointee.reserve(Self.heapCharge(bytes)) else { return nil }
+        return .allocate(byteCount: bytes, alignment: LineTable.lineBytes)
+    }
+
+    func deallocateLines(_ memory: UnsafeMutableRawPointer, bytes: Int) {
+        if bytes == Arena.pageBytes { return arena.pointee.free(UInt32((memory - arena.pointee.base) / Arena.pageBytes)) }
+        deallocate(memory, bytes: bytes)
+    }
+
+    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) {
+        memory.deallocate()
+        budget.pointee.release(Self.heapCharge(bytes))
+    }
+
+    /// Adds the allocator's overhead to a size. The formula is linear, so that the invariant check can recompute it from a total.
+    static func heapCharge(_ bytes: Int) -> Int { bytes + bytes / LineTable.lineBytes }
+}

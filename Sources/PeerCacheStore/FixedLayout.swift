@@ -1,0 +1,58 @@
+internal import PeerCacheCore
+internal import Synchronization
+
+/// The memory layout of a store's fixed-size tables: index roots, watermarks, sequence locks, timer wheels, size classes and era times.
+struct FixedLayout {
+    let shards: Int
+    let watermarksPerSlot: Int
+    /// The number of index roots, which is a power of two.
+    let roots: Int
+    private let slotBytes: Int
+    private let gateOffset: Int
+    private let tables: Int
+    let bytes: Int
+
+    private static let tableBytes = (TimerWheel.tableBytes + Slab.tableBytes + EvictionOrder.tableBytes + 63) & ~63
+
+    init(limit: Int, shards: Int) {
+        self.shards = shards
+        watermarksPerSlot = min(BucketIndex.perSlot, ByteStore.powerOfTwo(atMost: limit >> 20))
+        // With few roots, they stay in the CPU cache and a small store has dense blocks. Larger stores add directories.
+        roots = max(shards, min(1024, max(128, ByteStore.powerOfTwo(atMost: limit >> 13))))
+        slotBytes = SlotTable.tableBytes(slots: Slot.count / shards, watermarksPerSlot: watermarksPerSlot)
+        gateOffset = (roots * 4 + 127) & ~127
+        tables = gateOffset + shards * SeqLock.bytes
+        bytes = (tables + shards * (Self.tableBytes + slotBytes) + 4095) & ~4095
+    }
+
+    /// The root for a hash is `hash >> rootShift`.
+    var rootShift: UInt32 { UInt32(32 - roots.trailingZeroBitCount) }
+
+    func roots(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutablePointer<Atomic<UInt32>> {
+        fixed.assumingMemoryBound(to: Atomic<UInt32>.self)
+    }
+
+    func seqLocks(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer { fixed + gateOffset }
+
+    /// Creates a shard. `fixed` must point to ``bytes`` zeroed bytes that outlive it.
+    func shard(
+        _ number: Int, fixed: UnsafeMutableRawPointer, shared: StoreShared, policy: PolicyKind, isExact: Bool, entriesExpected: Int
+    ) -> Shard {
+        let seqLock = SeqLock(seqLocks(fixed) + number * SeqLock.bytes)
+        let table = fixed + tables + number * (Self.tableBytes + slotBytes)
+        let (slots, ranges) = (Slot.count / shards, roots / shards)
+        let entries = EntryMemory(base: shared.arena.pointee.base)
+        return Shard(
+            number: number, shared: shared, seqLock: seqLock, entries: entries,
+            index: ShardIndex(
+                entries: entries, roots: roots(fixed) + number * ranges, firstRoot: number * ranges, rootCount: ranges, rootShift: rootShift
+            ),
+            slab: Slab(arena: shared.arena, budget: shared.budget, table: table),
+            order: EvictionOrder(
+                policy, isExact: isExact, entriesExpected: entriesExpected, published: seqLock.era,
+                table: table + Slab.tableBytes),
+            wheel: TimerWheel(table: table + Slab.tableBytes + EvictionOrder.tableBytes, now: Tick(0)),
+            slots: SlotTable(
+                slots: number * slots..<(number + 1) * slots, watermarksPerSlot: watermarksPerSlot, table: table + Self.tableBytes))
+    }
+}

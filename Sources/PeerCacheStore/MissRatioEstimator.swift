@@ -1,0 +1,297 @@
+internal import PeerCacheCore
+internal import Synchronization
+
+/// An estimate of how many reads since the store's creation would have had a different outcome with half or double the memory.
+package struct MissRatioEstimate: Hashable, Sendable {
+    /// The number of hits that would have been misses with half the memory.
+    package var lostByHalf = 0.0
+    /// The number of misses that would have been hits with double the memory.
+    package var gainedByDouble = 0.0
+
+    package init() {}
+}
+
+/// Estimates the store's hit ratio at other memory sizes, for metrics. It uses a fixed-size sample of the keys (Waldspurger et al.,
+/// "Efficient MRC Construction with SHARDS", FAST 2015) and small models that use the store's eviction policy (Waldspurger et al., "Cache
+/// Modeling and Optimization using Miniature Simulations", USENIX ATC 2017).
+///
+/// A key is sampled if its hash is below a threshold, which is lowered when the sample is full. Three models simulate half, the current and
+/// double the memory, each scaled down by the sampling rate. Unlike in the papers, only the differences between the models are used. Very
+/// hot keys hit at any size, so it does not matter whether they are sampled.
+struct MissRatioEstimator: ~Copyable {
+    /// Initially one key in 16 is sampled. A higher rate slows reads down, and a lower one is inexact for a few thousand entries.
+    private static let initialSamplingInterval: UInt32 = 16
+    /// According to the paper, this many keys keep the error within 1 %. They also fit into the CPU cache.
+    private static let keysMax = 8191
+    /// The memory of the models' sketches, as a base size plus an amount per key.
+    private static let sketchBytes = 2048, sketchBytesPerKey = 24
+    private static let keyBytes = SampledKeys.keyBytes + sketchBytesPerKey
+
+    /// Returns the sample size that takes at most 0.5 % of the store's limit.
+    private static func keys(limit: Int) -> Int { min(keysMax, max(7, (limit / 200 - sketchBytes) / keyBytes - 1)) }
+
+    private let threshold: Atomic<UInt32>
+    private let models: Lock<SampledKeys>
+
+    init(limit: Int, policy: PolicyKind) {
+        threshold = Atomic(.max / Self.initialSamplingInterval)
+        models = Lock(
+            SampledKeys(
+                countMax: Self.keys(limit: limit), policy: policy, room: ModelCapacities(half: limit / 2, same: limit, double: 2 * limit)))
+    }
+
+    static func charge(limit: Int) -> Int { MallocSize.charge((keys(limit: limit) + 1) * keyBytes + sketchBytes) }
+
+    /// Returns whether a key is sampled. This uses the lower half of the hash, because the index and the shards use the upper half.
+    @inline(__always)
+    func isSampled(_ hash: UInt64) -> Bool { UInt32(truncatingIfNeeded: hash) < threshold.load(ordering: .relaxed) }
+
+    /// Records a read of a sampled key. The read is skipped if another thread is using the models, because reads must not block.
+    @inline(never)
+    func read(_ hash: UInt64, now: Tick) {
+        let share = threshold.load(ordering: .relaxed)
+        _ = models.withLockIfAvailable { $0.read(UInt32(truncatingIfNeeded: hash), share, now: now) }
+    }
+
+    /// Records a write of a sampled key. `cost` is the entry's charge in bytes, and `explicit` is `false` for a value loaded on a miss.
+    @inline(never)
+    func recordWrite(_ hash: UInt64, cost: Int, expiry: Tick?, explicit: Bool) {
+        _ = models.withLockIfAvailable { models in
+            var share = threshold.load(ordering: .relaxed)
+            while models.isFull, share > 1 {
+                share /= 2
+                threshold.store(share, ordering: .relaxed)
+                models.keep(below: share)
+            }
+            models.recordWrite(UInt32(truncatingIfNeeded: hash), share, cost: cost, expiry: expiry, explicit: explicit)
+        }
+    }
+
+    /// Records the removal of a sampled key.
+    @inline(never)
+    func removed(_ hash: UInt64) { _ = models.withLockIfAvailable { $0.remove(UInt32(truncatingIfNeeded: hash)) } }
+
+    /// Returns the current estimate, and sets the capacities that the models use from now on.
+    func outlook(_ room: ModelCapacities) -> MissRatioEstimate {
+        models.withLock { models in
+            models.room = room
+            // Writes only ever lower the threshold, so restart the sample if the number of keys has fallen since.
+            if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.initialSamplingInterval {
+                models.keep(below: 0)
+                threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
+            }
+            return models.outlook
+        }
+    }
+}
+
+/// The bytes available for entries with half, the current and double the memory limit.
+struct ModelCapacities: Sendable {
+    var half: Int, same: Int, double: Int
+
+    subscript(_ model: Int) -> Int { model == 0 ? half : model == 1 ? same : double }
+}
+
+/// The three simulated caches of a `MissRatioEstimator` and their keys. Model 0 has half the memory, 1 the current amount, and 2 double.
+///
+/// This type must not be private. Without whole-module optimisation, Swift 6.3.1 then emits a second destructor for it that never returns.
+struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only accessed under the lock of `MissRatioEstimator`.
+    private let policies: UnsafeMutablePointer<EvictionPolicy>
+    private let keys: UnsafeMutablePointer<SampledKey>
+    private let links: UnsafeMutablePointer<SampledLink>
+    /// The heads of the hash table's collision chains.
+    private let chains: UnsafeMutablePointer<UInt16>
+    private let chainMask: Int
+    private let countMax: Int
+    /// Positions `1...used` of `keys` have been allocated at least once.
+    private var used = 0
+    private var free = 0
+    private var count = 0
+    var room: ModelCapacities
+    private(set) var outlook = MissRatioEstimate()
+
+    /// The bytes per key, including its list links and its share of the hash table.
+    static let keyBytes = MemoryLayout<SampledKey>.stride + 3 * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
+
+    /// - Parameter countMax: The maximum number of keys, which must not exceed 65,534.
+    init(countMax: Int, policy: PolicyKind, room: ModelCapacities) {
+        self.countMax = countMax
+        self.room = room
+        let count = countMax + 1, chainCount = ByteStore.powerOfTwo(atMost: count)
+        keys = .allocate(capacity: count)
+        links = .allocate(capacity: 3 * count)
+        links.initialize(repeating: SampledLink(), count: 3 * count)
+        chains = .allocate(capacity: chainCount)
+        chains.initialize(repeating: 0, count: chainCount)
+        chainMask = chainCount - 1
+        policies = .allocate(capacity: 3)
+        for model in 0..<3 { (policies + model).initialize(to: EvictionPolicy(policy, movesOnEveryHit: true)) }
+    }
+
+    deinit {
+        for model in 0..<3 { policies[model].releaseMemory(SampleMemory()) }
+        policies.deinitialize(count: 3)
+        policies.deallocate()
+        keys.deallocate()
+        links.deallocate()
+        chains.deallocate()
+    }
+
+    var isFull: Bool { free == 0 && used == countMax }
+    var isSparse: Bool { 8 * count < countMax }
+
+    @inline(__always)
+    private func entries(_ model: Int) -> SampledEntries { SampledEntries(keys: keys, links: links + model * (countMax + 1)) }
+
+    @inline(__always)
+    private func isHeld(_ handle: UInt32, by model: Int) -> Bool { entries(model).queue(handle) != 0 }
+
+    // MARK: Events
+
+    /// - Parameter share: The sampling threshold, which is the sampled fraction of all keys times `UInt32.max`.
+    mutating func read(_ hash: UInt32, _ share: UInt32, now: Tick) {
+        let handle = find(hash)
+        guard handle != 0 else { return }
+        let key = keys[Int(handle)]
+        if key.expires, now.isAtOrAfter(Tick(key.expiry)) { return drop(handle) }
+        let weight = Double(UInt32.max) / Double(max(1, share))
+        let (half, same, double) = (isHeld(handle, by: 0), isHeld(handle, by: 1), isHeld(handle, by: 2))
+        // The counts can also decrease, because a smaller cache may contain a key that a larger one has evicted.
+        if same != half { outlook.lostByHalf += same ? weight : -weight }
+        if double != same { outlook.gainedByDouble += double ? weight : -weight }
+        // A model that misses the key loads it.
+        if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, share, explicit: false) }
+        if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, share, explicit: false) }
+        if double { policies[2].hit(handle, era: 0, entries(2)) } else { insert(handle, into: 2, share, explicit: false) }
+    }
+
+    mutating func recordWrite(_ hash: UInt32, _ share: UInt32, cost: Int, expiry: Tick?, explicit: Bool) {
+        var handle = find(hash)
+        if handle == 0 {
+            guard let taken = take(hash) else { return }
+            handle = taken
+        }
+        let costBefore = Int(keys[Int(handle)].cost)
+        keys[Int(handle)].cost = UInt32(clamping: cost)
+        keys[Int(handle)].expiry = expiry?.value ?? 0
+        keys[Int(handle)].expires = expiry != nil
+        for model in 0..<3 {
+            if !isHeld(handle, by: model) {
+                insert(handle, into: model, share, explicit: explicit)
+            } else if explicit || cost != costBefore {
+                policies[model].replaced(handle, costBefore: costBefore, explicit: explicit, era: 0, entries(model))
+            }
+        }
+    }
+
+    mutating func remove(_ hash: UInt32) {
+        let handle = find(hash)
+        if handle != 0 { drop(handle) }
+    }
+
+    /// Drops the keys that are no longer sampled after the threshold has been lowered.
+    mutating func keep(below share: UInt32) {
+        guard used > 0 else { return }
+        for handle in 1...UInt32(used) where keys[Int(handle)].hash >= share && (0..<3).contains(where: { isHeld(handle, by: $0) }) {
+            drop(handle)
+        }
+    }
+
+    /// Inserts a key, even if it is larger than the whole model. Only the model is scaled down, so the key still fits into the real store.
+    private mutating func insert(_ handle: UInt32, into model: Int, _ share: UInt32, explicit: Bool) {
+        let entries = entries(model), cost = entries.cost(handle)
+        let costMax = Int(Double(room[model]) * Double(share) / Double(UInt32.max))
+        while policies[model].cost + cost > costMax {
+            let victim = policies[model].victim(incoming: cost, era: 0, entries)
+            if victim == 0 { break }
+            policies[model].removed(victim, entries)
+            if !(0..<3).contains(where: { isHeld(victim, by: $0) }) { forget(victim) }
+        }
+        policies[model].inserted(handle, explicit: explicit, era: 0, entries)
+        if policies[model].isResizeDue { policies[model].resize(SampleMemory()) }
+    }
+
+    private mutating func drop(_ handle: UInt32) {
+        for model in 0..<3 { policies[model].removed(handle, entries(model)) }
+        forget(handle)
+    }
+
+    // MARK: Keys
+
+    private func find(_ hash: UInt32) -> UInt32 {
+        var position = Int(chains[Int(hash) & chainMask])
+        while position != 0, keys[position].hash != hash { position = Int(keys[position].next) }
+        return UInt32(position)
+    }
+
+    private mutating func take(_ hash: UInt32) -> UInt32? {
+        let position: Int
+        if free != 0 {
+            position = free
+            free = Int(keys[free].next)
+        } else {
+            guard used < countMax else { return nil }
+            used += 1
+            position = used
+        }
+        count += 1
+        let chain = Int(hash) & chainMask
+        (keys + position).initialize(to: SampledKey(hash: hash, next: chains[chain]))
+        chains[chain] = UInt16(position)
+        return UInt32(position)
+    }
+
+    /// Frees a key that is no longer in any model.
+    private mutating func forget(_ handle: UInt32) {
+        let position = Int(handle), chain = Int(keys[position].hash) & chainMask, next = keys[position].next
+        if chains[chain] == UInt16(position) {
+            chains[chain] = next
+        } else {
+            var other = Int(chains[chain])
+            while other != 0, keys[other].next != UInt16(position) { other = Int(keys[other].next) }
+            keys[other].next = next
+        }
+        keys[position].next = UInt16(free)
+        free = position
+        count -= 1
+    }
+}
+
+/// The data of a sampled key that all three models share.
+struct SampledKey {
+    var hash: UInt32
+    var cost: UInt32 = 0, expiry: UInt32 = 0
+    /// The next key in the collision chain or the free list.
+    var next: UInt16
+    var expires = false
+}
+
+/// A key's links and state in the eviction lists of one model.
+struct SampledLink {
+    var newer: UInt16 = 0, older: UInt16 = 0
+    var state: UInt8 = 0
+}
+
+/// Gives an eviction policy access to the keys of one model. Handle 0 means no entry.
+struct SampledEntries: PolicyEntries {
+    let keys: UnsafeMutablePointer<SampledKey>
+    let links: UnsafeMutablePointer<SampledLink>
+
+    func hash(_ handle: UInt32) -> UInt32 { keys[Int(handle)].hash }
+    func cost(_ handle: UInt32) -> Int { Int(keys[Int(handle)].cost) }
+    func newer(_ handle: UInt32) -> UInt32 { UInt32(links[Int(handle)].newer) }
+    func older(_ handle: UInt32) -> UInt32 { UInt32(links[Int(handle)].older) }
+    func setNewer(_ handle: UInt32, _ other: UInt32) { links[Int(handle)].newer = UInt16(truncatingIfNeeded: other) }
+    func setOlder(_ handle: UInt32, _ other: UInt32) { links[Int(handle)].older = UInt16(truncatingIfNeeded: other) }
+    func state(_ handle: UInt32) -> UInt8 { links[Int(handle)].state }
+    func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
+        links[Int(handle)].state = links[Int(handle)].state & ~mask | bits & mask
+    }
+    func era(_ handle: UInt32) -> UInt8 { 0 }
+    func setEra(_ handle: UInt32, _ era: UInt8) {}
+}
+
+private struct SampleMemory: PolicyMemory {
+    func allocate(bytes: Int) -> UnsafeMutableRawPointer? { .allocate(byteCount: bytes, alignment: LineTable.lineBytes) }
+    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) { memory.deallocate() }
+}

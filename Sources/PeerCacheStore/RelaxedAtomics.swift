@@ -1,0 +1,89 @@
+internal import Synchronization
+
+/// Relaxed atomic loads and stores on the store's memory, which compile to plain moves on x86-64 and arm64. Lock-free readers race with
+/// writers, so every word that a reader can reach must be written through this type.
+enum RelaxedAtomics {
+    @inline(__always)
+    static func load(_ address: UnsafeRawPointer) -> UInt64 {
+        address.assumingMemoryBound(to: Atomic<UInt64>.self).pointee.load(ordering: .relaxed)
+    }
+
+    @inline(__always)
+    static func load32(_ address: UnsafeRawPointer) -> UInt32 {
+        address.assumingMemoryBound(to: Atomic<UInt32>.self).pointee.load(ordering: .relaxed)
+    }
+
+    @inline(__always)
+    static func store(_ address: UnsafeMutableRawPointer, _ word: UInt64) {
+        address.assumingMemoryBound(to: Atomic<UInt64>.self).pointee.store(word, ordering: .relaxed)
+    }
+
+    @inline(__always)
+    static func store32(_ address: UnsafeMutableRawPointer, _ word: UInt32) {
+        address.assumingMemoryBound(to: Atomic<UInt32>.self).pointee.store(word, ordering: .relaxed)
+    }
+
+    /// Copies whole words. Both addresses must be aligned to 8 bytes.
+    @inline(__always)
+    static func copy(to target: UnsafeMutableRawPointer, from source: UnsafeRawPointer, bytes: Int) {
+        var offset = 0
+        while offset < bytes {
+            store(target + offset, load(source + offset))
+            offset &+= 8
+        }
+    }
+}
+
+/// Appends bytes to memory that lock-free readers may read. It stores whole words atomically, and pads the last one with zeros.
+struct WordWriter {
+    private var target: UnsafeMutableRawPointer
+    private var word: UInt64
+    /// The number of bytes buffered in `word`, which is at most 7.
+    private var filled: Int
+
+    /// Starts writing at `target`, which must be aligned to 8 bytes, with a prefix of fewer than 8 bytes. The rest of `head` must be zero.
+    @inline(__always)
+    init(_ target: UnsafeMutableRawPointer, head: UInt64, headBytes: Int) {
+        self.target = target
+        word = head
+        filled = headBytes
+    }
+
+    @inline(__always)
+    mutating func append(_ bytes: UnsafeRawBufferPointer) {
+        guard let start = bytes.baseAddress else { return }
+        var (from, left) = (start, bytes.count)
+        let shift = UInt64(truncatingIfNeeded: filled &* 8)
+        while left >= 8 {
+            let next = UInt64(littleEndian: from.loadUnaligned(as: UInt64.self))
+            RelaxedAtomics.store(target, (word | next &<< shift).littleEndian)
+            word = shift == 0 ? 0 : next &>> (64 &- shift)
+            target += 8
+            from += 8
+            left &-= 8
+        }
+        guard left > 0 else { return }
+        var rest: UInt64 = 0
+        var bits: UInt64 = 0
+        if left & 4 != 0 {
+            rest = UInt64(UInt32(littleEndian: from.loadUnaligned(as: UInt32.self)))
+            (from, bits) = (from + 4, 32)
+        }
+        if left & 2 != 0 {
+            rest |= UInt64(UInt16(littleEndian: from.loadUnaligned(as: UInt16.self))) &<< bits
+            (from, bits) = (from + 2, bits &+ 16)
+        }
+        if left & 1 != 0 { rest |= UInt64(from.load(as: UInt8.self)) &<< bits }
+        word |= rest &<< shift
+        filled &+= left
+        if filled >= 8 {
+            RelaxedAtomics.store(target, word.littleEndian)
+            target += 8
+            word = shift == 0 ? 0 : rest &>> (64 &- shift)
+            filled &-= 8
+        }
+    }
+
+    @inline(__always)
+    mutating func finish() { if filled > 0 { RelaxedAtomics.store(target, word.littleEndian) } }
+}

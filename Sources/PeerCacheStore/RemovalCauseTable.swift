@@ -1,0 +1,103 @@
+internal import PeerCacheCore
+
+/// The reason why a key's value was removed from the store.
+package enum RemovalCause: UInt8, Hashable, Sendable {
+    /// The value's TTL ended.
+    case expired = 1
+    /// The value was evicted to make room, or its replacement could not be stored.
+    case evicted
+    /// The key was removed, or its whole cache was cleared.
+    case removed
+    /// One of the value's tags was removed.
+    case tagged
+}
+
+/// Remembers why recently removed entries were removed, so that a miss can report its cause. It takes one byte per stored entry.
+///
+/// Each cache line is a ring buffer of 27 records, each with 13 bits of the key's hash and 3 bits for the cause. Hash collisions therefore
+/// give a cause to about one in 300 keys that were never stored.
+struct RemovalCauseTable: ~Copyable {
+    static let cellsPerLine = 27
+
+    // A line has 27 cells of 16 bits and a 16-bit cursor, followed by two ticks: the time when the ring last wrapped around to its first
+    // cell, and the time of its newest cell.
+    private static let lapStartOffset = 56, newestOffset = 60
+
+    private var table = LineTable()
+    /// The peak entry count since ``resetSizeEstimate()``. The table is sized by the peak, so that it can record a mass removal.
+    private var entriesMax = 0
+
+    var bytes: Int { table.bytes }
+    var pieces: Int { table.wholePieces }
+
+    /// Records a removal in O(1), touching one cache line.
+    mutating func insert(_ hash: UInt32, _ cause: RemovalCause, now: Tick) {
+        guard table.lines > 0 else { return }
+        let line = table.line(hash), cursor = Self.cursor(line)
+        Self.set(line, cursor, Self.tag(hash) << 3 | UInt32(cause.rawValue))
+        Self.set(line, Self.cellsPerLine, UInt32(truncatingIfNeeded: cursor &+ 1))
+        if cursor == 0 { RelaxedAtomics.store32(line + Self.lapStartOffset, now.value) }
+        RelaxedAtomics.store32(line + Self.newestOffset, now.value)
+    }
+
+    /// Returns the latest recorded cause for a hash, if any, and its time, which is interpolated. This reads one cache line.
+    func last(_ hash: UInt32) -> (fate: RemovalCause, at: Tick)? {
+        guard table.lines > 0 else { return nil }
+        // The cursor does not wrap to zero here, so that the last cell still counts as part of the current lap.
+        let line = table.line(hash), tag = Self.tag(hash), cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
+        for age in 1...Self.cellsPerLine {
+            let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, position)
+            guard cell >> 3 == tag, let cause = RemovalCause(rawValue: UInt8(cell & 7)) else { continue }
+            let lapStart = Tick(RelaxedAtomics.load32(line + Self.lapStartOffset))
+            // For a record from the previous lap, the start of the current lap is the only known bound on its time.
+            guard position < cursor else { return (cause, lapStart) }
+            let span = Int64(max(0, lapStart.distance(to: Tick(RelaxedAtomics.load32(line + Self.newestOffset)))))
+            return (cause, lapStart.later(by: UInt32(span * Int64(position) / Int64(max(1, cursor - 1)))))
+        }
+        return nil
+    }
+
+    // MARK: Size
+
+    @inline(__always)
+    mutating func expect(entries: Int) { if entries > entriesMax { entriesMax = entries } }
+
+    mutating func resetSizeEstimate() { entriesMax = 0 }
+
+    /// The target number of lines, for one byte per entry and at least 512 bytes. The result is rounded down, because `LineTable` rounds
+    /// sizes up to a multiple of 8 lines, and by up to 64 lines above 256.
+    private var lines: Int {
+        let lines = entriesMax / LineTable.lineBytes
+        return entriesMax == 0 ? 0 : lines <= 256 ? max(8, lines / 8 * 8) : max(256, lines - 64)
+    }
+
+    @inline(__always)
+    var isResizeDue: Bool { table.isResizeDue(to: lines) }
+
+    /// Takes one step towards the target size. Returns `false` if memory was refused.
+    mutating func resize(_ memory: some PolicyMemory) -> Bool {
+        table.resize(to: lines, memory)
+    }
+
+    mutating func removeAll(_ memory: some PolicyMemory) { table.removeAll(memory) }
+
+    // MARK: Cells
+
+    /// Returns 13 bits that are independent of the hash's lowest bits, which select the line.
+    @inline(__always)
+    private static func tag(_ hash: UInt32) -> UInt32 { ((hash ^ hash >> 15) &* 0x9E37_79B1) >> 19 }
+
+    @inline(__always)
+    private static func cursor(_ line: UnsafeMutableRawPointer) -> Int { Int(cell(line, cellsPerLine)) % cellsPerLine }
+
+    @inline(__always)
+    private static func cell(_ line: UnsafeMutableRawPointer, _ position: Int) -> UInt32 {
+        RelaxedAtomics.load32(line + position / 2 &* 4) >> UInt32(position % 2 &* 16) & 0xFFFF
+    }
+
+    @inline(__always)
+    private static func set(_ line: UnsafeMutableRawPointer, _ position: Int, _ cell: UInt32) {
+        let word = line + position / 2 &* 4, shift = UInt32(position % 2 &* 16)
+        RelaxedAtomics.store32(word, RelaxedAtomics.load32(word) & ~(0xFFFF << shift) | cell << shift)
+    }
+}

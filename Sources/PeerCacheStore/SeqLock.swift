@@ -1,0 +1,65 @@
+internal import Synchronization
+
+/// The sequence lock of a shard, which lets readers detect concurrent writes without locking. It has its own cache line.
+///
+/// The sequence number is odd while a writer changes data that readers can reach. A read is only valid if the number was even before it and
+/// is unchanged after it (Lameter, "Effective Synchronization on Linux/NUMA Systems", 2005).
+struct SeqLock: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
+    static let bytes = 128
+
+    private let address: UnsafeMutableRawPointer
+
+    /// - Parameter address: Points to ``bytes`` zeroed bytes that outlive this value.
+    init(_ address: UnsafeMutableRawPointer) { self.address = address }
+
+    private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { address.assumingMemoryBound(to: Atomic<UInt64>.self) }
+    @inline(__always)
+    var era: HitFilter { HitFilter(word: (address + 8).assumingMemoryBound(to: Atomic<UInt32>.self)) }
+
+    /// Runs a change to data that lock-free readers can reach. The caller must hold the shard's lock, and `body` should be short.
+    @inline(__always)
+    func write(_ body: () -> Void) {
+        let number = sequence.pointee.load(ordering: .relaxed)
+        sequence.pointee.store(number &+ 1, ordering: .relaxed)
+        // The fence ensures that a reader that sees any part of the change also sees the odd number.
+        atomicMemoryFence(ordering: .releasing)
+        body()
+        sequence.pointee.store(number &+ 2, ordering: .releasing)
+    }
+
+    /// Starts a read and returns the sequence number. An odd number means that a change is in progress.
+    @inline(__always)
+    func beginRead() -> UInt64 { sequence.pointee.load(ordering: .acquiring) }
+
+    /// Returns whether everything read since ``beginRead()`` is consistent.
+    @inline(__always)
+    func isUnchanged(since number: UInt64) -> Bool {
+        atomicMemoryFence(ordering: .acquiring)
+        return sequence.pointee.load(ordering: .relaxed) == number
+    }
+}
+
+/// Publishes which hits affect the eviction order, so that lock-free readers take the shard's lock only for those hits.
+struct HitFilter: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
+    let word: UnsafeMutablePointer<Atomic<UInt32>>
+
+    /// These special values are outside the range of eras.
+    private static let eachHit: UInt32 = 256
+    private static let unsaturated: UInt32 = 257
+
+    /// Asks readers to report only an entry's first hit in this era.
+    func set(_ era: UInt8) { word.pointee.store(UInt32(era), ordering: .relaxed) }
+
+    func setEachHit() { word.pointee.store(Self.eachHit, ordering: .relaxed) }
+
+    /// Asks readers to report hits on entries whose frequency counter is not yet saturated.
+    func setUnsaturated() { word.pointee.store(Self.unsaturated, ordering: .relaxed) }
+
+    /// Returns whether a hit must be reported. `tail` is the entry's packed cache index, state and era.
+    @inline(__always)
+    func shouldRecordHit(_ tail: UInt32) -> Bool {
+        let word = word.pointee.load(ordering: .relaxed)
+        if word < Self.eachHit { return tail &>> 24 != word }
+        return word == Self.eachHit || PolicyState.afterHit(UInt8(truncatingIfNeeded: tail &>> 16)) != nil
+    }
+}

@@ -1,0 +1,176 @@
+extension Shard {
+    // MARK: Room for a write
+
+    enum AllocationResult {
+        /// All memory for the write has been allocated.
+        case ready
+        /// Some memory was freed, so the allocation should be retried.
+        case progress
+        /// The entry does not fit.
+        case none
+        case step(WriteStep)
+    }
+
+    /// Allocates chunks, an entry and an index position, evicting as needed. The entry `found` is not evicted, but its handle may change.
+    @inline(__always)
+    mutating func makeRoom(
+        _ request: WriteRequest, _ found: inout UInt32, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool
+    ) -> AllocationResult {
+        var evicted = 0
+        while true {
+            if allocate(&pending, request.layout) {
+                if found != 0 { return .ready }
+                if allocateEntry(&pending) {
+                    switch index.prepare(request.hash, &slab, seqLock) {
+                    case .ready: return .ready
+                    case .noMemory: break
+                    case .crowded:
+                        drop(index.lowestStamp(request.hash), .evicted)
+                        continue
+                    }
+                }
+            }
+            let room = makePage(request, &found, &evicted, mayWait: mayWait, mayChooseDonor: mayChooseDonor)
+            if case .progress = room { continue }
+            return room
+        }
+    }
+
+    /// Evicts one entry or compacts pages. Compaction may change the handle in `found`.
+    private mutating func makePage(
+        _ request: WriteRequest, _ found: inout UInt32, _ evicted: inout Int, mayWait: Bool, mayChooseDonor: Bool
+    ) -> AllocationResult {
+        if evicted == 0, mayWait, mayChooseDonor,
+            let donor = shared.ages.pointee.donor(for: number, own: nextVictim(), now: request.now, hand: &donorCursor)
+        {
+            return .step(.blocked(donor: donor))
+        }
+        // If there is nothing left to evict, compaction is the last resort of an almost empty shard.
+        if shouldCompact || !hasVictim(sparing: found) {
+            let gained = compact()
+            if found != 0 { found = find(request.id, request.key) }  // Compaction relocates entries.
+            if gained { return .progress }
+        }
+        if evicted >= Self.evictionsMax { return mayWait ? .step(.again) : .none }
+        guard let victim = victim(incoming: EntryRef.headerCharge + request.layout.charge, sparing: found) else {
+            return mayWait ? .step(.blocked(donor: shared.ages.pointee.next())) : .none
+        }
+        drop(victim, .evicted)
+        evicted += 1
+        return .progress
+    }
+
+    /// Returns the next entry to evict, or `nil` if there is none but `spared`. Values are evicted before tombstones, unless the tombstones
+    /// exceed their share of the limit. The caller must evict the entry, because the policy has already updated its state.
+    /// - Parameter incoming: The size of the value that needs the room, or 0 if the memory is needed elsewhere.
+    mutating func victim(incoming: Int, sparing spared: UInt32) -> UInt32? {
+        let tombstone = tombstones.last(sparing: spared, entries)
+        if tombstone != 0, shared.budget.pointee.hasTooManyTombstones { return tombstone }
+        let value = order.victim(incoming: incoming, sparing: spared, entries)
+        let chosen = value == 0 ? tombstone : value
+        return chosen == 0 ? nil : chosen
+    }
+
+    private func hasVictim(sparing spared: UInt32) -> Bool { counts.entries > (spared == 0 ? 0 : 1) }
+
+    /// Evicts and compacts until `pages` pages have been returned to the pool, or `dropsMax` entries have been dropped.
+    mutating func freePages(_ pages: Int, dropsMax: Int) -> SweepProgress {
+        var slice = SweepProgress()
+        let before = slab.pageCount
+        while before - slab.pageCount < pages, slice.dropped < dropsMax {
+            if shouldCompact, compact() { continue }
+            guard let victim = victim(incoming: 0, sparing: 0) else {
+                if compact() { continue }
+                break
+            }
+            slice.bytes += charge(entries[victim])
+            drop(victim, .evicted)
+            slice.dropped += 1
+        }
+        slice.pages = before - slab.pageCount
+        publishAge()
+        return slice
+    }
+
+    /// Publishes the age of the oldest value to the other shards. Hits do not update it, so the published age may be too high.
+    @inline(__always)
+    mutating func publishAge() { shared.ages.pointee.publish(number, nextVictim()) }
+
+    @inline(__always)
+    private mutating func nextVictim() -> ShardAges.Victim? {
+        guard let lastUse = order.oldestUse(entries) else { return nil }
+        return ShardAges.Victim(lastUse: lastUse, isReloadable: order.evictsReloadableFirst)
+    }
+
+    // MARK: Compaction
+
+    /// Whether the pages are fragmented enough to justify a compaction, which has to visit every entry.
+    private var shouldCompact: Bool {
+        guard slab.freeBytes > slab.pageCount &* Arena.pageBytes / 16 else { return false }
+        return slab.reclaimablePages >= max(1, slab.pageCount / 32)
+    }
+
+    /// Compacts the shard in O(entries) by moving all items out of its emptiest pages. Returns whether a page was freed.
+    ///
+    /// A chunk has no back pointer to its entry. So this visits all entries in page order, and relocates the chunks in closed pages.
+    mutating func compact() -> Bool {
+        let before = slab.pageCount
+        guard let kinds = slab.closeEmptiest() else { return false }
+        if kinds.chunks { moveChunks() }
+        if kinds.entries { forEachEntry(inPagesFrom: slab.closed) { $0.moveEntry($1) } }
+        if kinds.index { index.leaveClosedPages(&slab, seqLock) }
+        slab.finishClosing()
+        return slab.pageCount < before
+    }
+
+    private mutating func moveChunks() {
+        let state = slab.state(SizeClass.entry)
+        for head in [state.full, state.partial, slab.closed] {
+            forEachEntry(inPagesFrom: head) { shard, item in
+                let entry = shard.entries[item >> 1], chunk = entry.chunk
+                if let copy = shard.slab.copyIfClosed(chunk) {
+                    shard.seqLock.write { entry.chunk = copy }
+                    shard.slab.free(chunk)
+                }
+                if entry.state.isChain { Self.movePieces(shard.slab.address(entry.chunk) + 4, &shard.slab) }
+            }
+        }
+    }
+
+    /// Calls `body` with the slab item of each entry in a list of pages. `body` must not change that list.
+    private mutating func forEachEntry(inPagesFrom head: UInt32, _ body: (inout Shard, _ item: UInt32) -> Void) {
+        var page = head
+        while page != 0 {
+            let record = slab.record(page).pointee
+            if record.sizeClass == SizeClass.entry {
+                for number in 0..<Int(record.highWaterMark) {
+                    let item = page << 11 + UInt32(number * EntryRef.bytes / 8)
+                    if entries[item >> 1].chunk != 0 { body(&self, item) }
+                }
+            }
+            page = record.next
+        }
+    }
+
+    /// Relocates a chain's pieces. `link` points to the reference to the first piece. Lock-free readers never follow these references.
+    private static func movePieces(_ link: UnsafeMutableRawPointer, _ slab: inout Slab) {
+        var link = link
+        while case let piece = RelaxedAtomics.load32(link), piece != 0 {
+            if let copy = slab.copyIfClosed(piece) {
+                RelaxedAtomics.store32(link, copy)
+                slab.free(piece)
+            }
+            link = slab.address(RelaxedAtomics.load32(link))
+        }
+    }
+
+    private mutating func moveEntry(_ item: UInt32) {
+        guard let copy = slab.copyIfClosed(item) else { return }
+        let (old, new) = (item >> 1, copy >> 1)
+        let (hash, state) = (entries[new].hash, entries[new].state)
+        seqLock.write { index.moved(hash, from: old, to: new) }
+        if state.isTombstone { tombstones.moved(to: new, entries) } else { order.moved(to: new, entries) }
+        if state.expires { wheel.moved(to: new, entries) }
+        freeEntry(old)
+    }
+}

@@ -1,0 +1,35 @@
+package import PeerCacheCore
+internal import Synchronization
+
+/// Support for serving stale values, and for caching that a key has no value.
+///
+/// An entry stores a single expiry, which covers both its TTL and its cache's *stale window*, so the window needs no extra field. A value
+/// is fresh while more than the window remains. To read only fresh values, a caller adds the window to the `now` that it passes.
+extension ByteStore {
+    /// Sets how many ticks the cache's values are kept after their TTL has ended. Call this before the first write.
+    package func setStaleWindow(_ cache: CacheIndex, ticks: UInt32) {
+        shared.caches.pointee.cell(cache.value)?.pointee.afterlife.store(ticks, ordering: .relaxed)
+    }
+
+    package func staleWindow(of cache: CacheIndex) -> UInt32 {
+        shared.caches.pointee.cell(cache.value)?.pointee.afterlife.load(ordering: .relaxed) ?? 0
+    }
+
+    /// Records that the loader found no value. The entry has the stamp of the load's lease, so a newer write replaces it but an older load
+    /// does not. It is evicted like a value, so absences cannot displace tombstones.
+    package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
+        key.withUnsafeBytes { key in
+            write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp).0
+        }
+    }
+}
+
+extension EntryInfo {
+    /// Returns a copy whose expiry is the end of the TTL, without the stale window.
+    package func withoutStaleWindow(_ window: UInt32) -> EntryInfo {
+        guard window > 0, !isTombstone, let expiry else { return self }
+        var info = self
+        info.expiry = expiry.earlier(by: window)
+        return info
+    }
+}

@@ -1,0 +1,80 @@
+internal import PeerCacheCore
+
+/// The eviction watermarks that apply to a cache while its entries are being transferred into a slot.
+///
+/// The slot's own watermarks would reject the older entries that are still to arrive. So during the transfer, an entry is checked only
+/// against the source's watermarks and earlier drops of the same key. The slot's watermarks keep rising, and apply again afterwards.
+struct TransferWatermarks: Sendable {
+    private struct Transfer {
+        let cache: UInt16
+        /// The watermark of each bucket. The array is empty while all of them are zero.
+        var floors: [Stamp] = []
+        /// The keys that were dropped during the transfer, by the upper half of their hash.
+        var dropped: [(hash: UInt32, stamp: Stamp)] = []
+
+        func floor(_ bucket: BucketIndex) -> Stamp { floors.isEmpty ? .zero : floors[bucket.index % BucketIndex.perSlot] }
+
+        mutating func raise(_ bucket: BucketIndex, to stamp: Stamp) {
+            guard stamp > floor(bucket) else { return }
+            if floors.isEmpty { floors = [Stamp](repeating: .zero, count: BucketIndex.perSlot) }
+            floors[bucket.index % BucketIndex.perSlot] = stamp
+        }
+    }
+
+    /// The maximum number of drops recorded per slot and cache. Beyond it, the oldest drop raises the watermark of its whole bucket.
+    private static let droppedMax = 16
+    private var slots: [Int: [Transfer]] = [:]  // Used only for lookups.
+
+    /// Begins a transfer for the caches that have none in progress.
+    mutating func begin(_ slot: Int, _ caches: [UInt16]) {
+        for cache in caches where slots[slot]?.contains(where: { $0.cache == cache }) != true {
+            slots[slot, default: []].append(Transfer(cache: cache))
+        }
+    }
+
+    mutating func end(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
+        if slots.isEmpty { return }
+        slots[slot]?.removeAll { shouldRemove($0.cache) }
+        if slots[slot]?.isEmpty == true { slots[slot] = nil }
+    }
+
+    /// Returns the watermark of a key, or `nil` if its cache is not being transferred into the slot.
+    @inline(__always)
+    func floor(_ id: KeyID) -> Stamp? { slots.isEmpty ? nil : watermarkDuringTransfer(id) }
+
+    private func watermarkDuringTransfer(_ id: KeyID) -> Stamp? {
+        guard let transfer = slots[id.slot.index]?.first(where: { $0.cache == id.cache.value }) else { return nil }
+        return transfer.dropped.reduce(transfer.floor(id.bucket)) { $1.hash == id.hash >> 32 ? max($0, $1.stamp) : $0 }
+    }
+
+    /// Calls `body` with each cache's watermark for the whole bucket.
+    func visit(_ bucket: BucketIndex, _ body: (_ cache: UInt16, _ floor: Stamp) -> Void) {
+        for transfer in slots[bucket.slot] ?? [] {
+            let floor = transfer.dropped.reduce(transfer.floor(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
+            body(transfer.cache, floor)
+        }
+    }
+
+    /// - Parameter floor: Returns the source's watermark for a cache.
+    mutating func raise(_ bucket: BucketIndex, to floor: (_ cache: UInt16) -> Stamp) {
+        if slots.isEmpty { return }
+        for (index, transfer) in (slots[bucket.slot] ?? []).enumerated() {
+            slots[bucket.slot]?[index].raise(bucket, to: floor(transfer.cache))
+        }
+    }
+
+    /// Records that an entry was dropped.
+    mutating func raise(hash: UInt32, of cache: UInt16, to stamp: Stamp) {
+        if slots.isEmpty { return }
+        let slot = Self.bucket(of: hash).slot
+        guard let index = slots[slot]?.firstIndex(where: { $0.cache == cache }), var transfer = slots[slot]?[index] else { return }
+        transfer.dropped.insert((hash, stamp), at: transfer.dropped.count { $0.stamp > stamp })
+        if transfer.dropped.count > Self.droppedMax {
+            let oldest = transfer.dropped.removeLast()
+            transfer.raise(Self.bucket(of: oldest.hash), to: oldest.stamp)
+        }
+        slots[slot]?[index] = transfer
+    }
+
+    private static func bucket(of hash: UInt32) -> BucketIndex { BucketIndex(hash: UInt64(hash) << 32) }
+}

@@ -1,0 +1,82 @@
+internal import PeerCacheEngine
+
+/// Resends entries that the store may be missing, after an owner has died or the dataset has changed.
+extension Tier {
+    /// The number of pending changes above which a resend pauses.
+    private static let waitingMax = 512
+
+    /// Resends the recent entries of slots that this peer has taken over, because their previous owner may have died before sending them.
+    func resendAfterTakeover() {
+        let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
+        let (former, outage) = state.withLock { state in
+            defer { state.routing = routing }
+            return (state.routing, state.link.outage(at: now))
+        }
+        guard let former, former.digest != routing.digest, !former.placement.isEmpty, routing.myIndex != nil else { return }
+        // Go back to the start of the last outage that this peer saw, plus ten seconds for writes that were still in flight.
+        let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds
+        let since = clock > age ? clock - age : 0
+        _ = tasks.start {
+            for slot in Slot.all where routing.placement.owner(of: slot) == routing.me && former.placement.owner(of: slot) != former.me {
+                self.enqueueEntries(slot, since: since)
+            }
+            self.flush()
+        }
+    }
+
+    /// Resends all entries that this peer owns after the dataset has changed. It goes slot by slot, and lets the outbox drain in between.
+    func resendAll() {
+        let name: String? = state.withLock { state in
+            let isReady = state.link.isUp && !state.isCreatingWatermarks && !state.watermarks.isEmpty
+            guard isReady, state.resentDatasetID != state.datasetID, !state.isResending else { return nil }
+            state.isResending = true
+            state.resentDatasetID = state.datasetID
+            return state.datasetID
+        }
+        guard let name else { return }
+        let task = tasks.start {
+            let isComplete = await self.resendAll(name)
+            self.state.withLock { state in
+                state.isResending = false
+                if !isComplete { state.resentDatasetID = "" }
+            }
+        }
+        if task == nil { state.withLock { ($0.isResending, $0.resentDatasetID) = (false, "") } }
+    }
+
+    private func resendAll(_ name: String) async -> Bool {
+        guard caches.all.contains(where: { part(of: $0) != nil && replicator.store.usage(of: $0.index).entries > 0 }) else { return true }
+        for slot in Slot.all where cluster.routing.placement.owner(of: slot) == cluster.me {
+            // A slot that is being taken over may still receive newer entries.
+            while replicator.availability(of: slot) != .owner || !replicator.lease.isHeld {
+                guard cluster.routing.placement.owner(of: slot) == cluster.me else { return false }
+                guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return false }
+            }
+            enqueueEntries(slot, since: 0)
+            while pendingCount > Self.waitingMax {
+                flush()
+                guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return false }
+                // The remaining slots are resent when the store is back.
+                guard state.withLock({ $0.link.isUp && $0.datasetID == name }) else { return false }
+            }
+        }
+        flush()
+        return true
+    }
+
+    /// - Parameter since: Entries older than this time, in milliseconds since 1970, are left out.
+    private func enqueueEntries(_ slot: Slot, since: UInt64) {
+        let caches = caches.byIndex
+        var changes: [(OwnedKey, Stamp)] = []
+        for bucket in BucketIndex.all(of: slot) {
+            _ = replicator.store.readBucket(bucket, now: cluster.clock.tick(), valueBytesMax: { 0 }) { id, key, info, _ in
+                guard info.stamp.milliseconds >= since, part(of: caches[id.cache]) != nil else { return }
+                changes.append((OwnedKey(cache: id.cache, bytes: Array(key)), info.stamp))
+            }
+        }
+        for (key, stamp) in changes {
+            guard let hash = caches[key.cache]?.hash(key.bytes) else { continue }
+            enqueue(key, hash: hash, stamp)
+        }
+    }
+}

@@ -1,0 +1,181 @@
+package import PeerCacheEngine
+
+/// Writes the caches' watermarks and the current values of changed keys to the store.
+extension Tier {
+    /// How long the store keeps tombstones, and values past their expiry. They must stay to reject older writes that arrive late.
+    private static let tombstoneLifetime = Duration.seconds(600), expiryGracePeriod = Duration.seconds(60)
+    /// The maximum size of one write operation, unless a single value is larger.
+    private static let bytesMax = 1 << 20
+
+    // MARK: Watermarks
+
+    /// Ensures that each cache has a watermark in the current dataset, because its entries are invalid without one. The watermarks are also
+    /// read periodically, because a full server evicts the least-read keys first.
+    package func ensureWatermarks() {
+        let caches = caches.all.filter { part(of: $0) != nil }
+        // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
+        let checkInterval = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
+        let (checked, isMissing, name) = state.withLock { state -> ([UntypedCache], Bool, String) in
+            let now = ClusterClock.monotonicNanoseconds
+            guard state.link.isUp, !state.isCreatingWatermarks else { return ([], false, "") }
+            let missing = caches.filter { state.watermarks[$0.index] == nil }
+            guard !missing.isEmpty || now >= state.nextWatermarkCheck else { return ([], false, "") }
+            if missing.isEmpty { state.nextWatermarkCheck = now + checkInterval }
+            state.isCreatingWatermarks = !missing.isEmpty
+            return (missing.isEmpty ? caches : missing, !missing.isEmpty, state.datasetID)
+        }
+        guard !checked.isEmpty else { return }
+        let task = tasks.start {
+            await self.ensureWatermarks(checked, name)
+            if isMissing { self.state.withLock { $0.isCreatingWatermarks = false } }
+            self.flush()
+        }
+        if task == nil, isMissing { state.withLock { $0.isCreatingWatermarks = false } }
+    }
+
+    private func ensureWatermarks(_ caches: [UntypedCache], _ name: String) async {
+        let keys = caches.compactMap { part(of: $0)?.names.watermarkKey }
+        guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
+        for (cache, value) in zip(caches, values) {
+            let there = TierWatermark(value, in: name), now = cluster.mint(above: .zero)
+            // The clock may have moved backwards since the cache was registered.
+            let since = min(part(of: cache)?.registeredAt ?? now, now)
+            let isOther = state.withLock { state in
+                guard state.datasetID == name else { return false }
+                let known = state.watermarks[cache.index]
+                if let there, there.stamp >= known?.stamp ?? .zero {
+                    state.watermarks[cache.index] = there
+                    return false
+                }
+                let former = value.flatMap(TierRecord.init)
+                if known != nil, there == nil, former != nil {
+                    state.watermarks[cache.index] = nil
+                    return true
+                }
+                // Entries of another dataset are invalid anyway. If there is no watermark at all, the store may have evicted one that
+                // recorded a `removeAll` from before this peer registered the cache. Only entries written since then are trusted.
+                let floor =
+                    known
+                    ?? TierWatermark(stamp: former?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since), datasetID: name)
+                state.watermarks[cache.index] = floor
+                state.outbox.clear(cache.index, upTo: floor.stamp, keepsChanges: true)
+                return false
+            }
+            // The watermark belongs to a different dataset, so reconnect to read the dataset ID again.
+            if isOther { return markFailed("other peers found a different dataset in the store") }
+        }
+    }
+
+    // MARK: Changes
+
+    /// Starts sending the outbox, unless the store is down or a send is already running.
+    package func flush() {
+        let shouldStart = state.withLock { state in
+            // Wait for missing watermarks, because an entry written before its watermark would end up below it.
+            guard state.link.isUp, !state.isFlushing, !state.isCreatingWatermarks, !state.outbox.isEmpty else { return false }
+            state.isFlushing = true
+            return true
+        }
+        guard shouldStart else { return }
+        if tasks.start({ await self.flushAll() }) == nil { state.withLock { $0.isFlushing = false } }
+    }
+
+    private func flushAll() async {
+        while true {
+            let (batch, floors) = state.withLock { state in
+                let batch = state.link.isUp ? state.outbox.nextBatch() : .init()
+                if batch.isEmpty { state.isFlushing = false }
+                for pendingClear in batch.clears {
+                    let known = state.watermarks[pendingClear.cache] ?? TierWatermark(stamp: .zero, datasetID: state.datasetID)
+                    state.watermarks[pendingClear.cache] = TierWatermark(
+                        stamp: max(known.stamp, pendingClear.stamp), datasetID: known.datasetID)
+                }
+                return (batch, state.watermarks)
+            }
+            guard !batch.isEmpty else { return }
+            guard await flush(batch, floors) else {
+                // The next tick tries again.
+                return state.withLock { state in
+                    state.outbox.requeue(batch)
+                    state.isFlushing = false
+                }
+            }
+            for waiter in state.withLock({ $0.outbox.acknowledge(batch) }) { waiter() }
+        }
+    }
+
+    private func flush(_ batch: Outbox.Batch, _ floors: [CacheIndex: TierWatermark]) async -> Bool {
+        let caches = caches.byIndex
+        // A newly registered cache has no watermark yet. The batch is retried once it has one.
+        guard batch.changes.allSatisfy({ floors[$0.key.cache] != nil || part(of: caches[$0.key.cache]) == nil }) else {
+            ensureWatermarks()
+            return false
+        }
+        var entries: [TierWrite] = [], byteCount = 0
+        for floor in batch.clears {
+            guard let tier = part(of: caches[floor.cache]), let state = floors[floor.cache]?.datasetID else { continue }
+            entries.append((key: tier.names.watermarkKey, value: TierRecord(floor.stamp, .watermark(state: state)).bytes, lifetime: nil))
+        }
+        for change in batch.changes {
+            guard let cache = caches[change.key.cache], let tier = part(of: cache), let floor = floors[change.key.cache] else { continue }
+            let entry = entry(change, cache, tier.names, state: TierRecord.fingerprint(floor.datasetID))
+            if byteCount + entry.value.count > Self.bytesMax, !entries.isEmpty {
+                guard await write(entries) else { return false }
+                (entries, byteCount) = ([], 0)
+            }
+            entries.append(entry)
+            byteCount += entry.value.count
+        }
+        if entries.isEmpty { return true }
+        return await write(entries)
+    }
+
+    /// Builds the record for a changed key from its local value. If there is none, the record is a tombstone just below the change, because
+    /// the store may already have the new value. Tagged values also become tombstones, because only the peers know which tags were removed.
+    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierNames, state: UInt64) -> TierWrite {
+        let name = names.entry(change.key.bytes)
+        guard let found = cache.storedValue(change.hashedKey), found.tags.isEmpty else {
+            return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
+        }
+        let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
+        let content = TierRecord.Content.value(
+            Array(found.bytes.readableBytesView), end: end, types: cache.typeFingerprint, state: state)
+        let lifetime = found.ttl.map { min($0, keepFor) } ?? keepFor
+        return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
+    }
+
+    private func write(_ entries: [TierWrite]) async -> Bool {
+        let byteCount = entries.reduce(0) { $0 + $1.value.count }
+        guard let answers = await call(sending: byteCount, { try await $0.write(entries) }) else { return false }
+        guard answers.count == entries.count else {
+            markFailed("the store's write(_:) returned \(answers.count) results for \(entries.count) entries")
+            return false
+        }
+        let refused = zip(entries, answers).filter { !$0.1 }.map(\.0)
+        if refused.isEmpty { return true }
+        return await overwriteFutureStamps(refused)
+    }
+
+    /// Handles writes that the store rejected because it has a higher stamp. Usually another owner wrote first. If that stamp is in the
+    /// future, the cluster has restarted with an earlier clock, so the write is repeated above it.
+    private func overwriteFutureStamps(_ refused: [TierWrite]) async -> Bool {
+        let keys = refused.map(\.key)
+        guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }
+        // The clocks of connected peers differ by much less than this margin.
+        let now = cluster.milliseconds + 500
+        let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
+            guard let storedRecord = value.flatMap(TierRecord.init), storedRecord.stamp.milliseconds > now,
+                var record = TierRecord(entry.value)
+            else {
+                return nil
+            }
+            record.stamp = storedRecord.stamp.successor
+            return (key: entry.key, value: record.bytes, lifetime: entry.lifetime)
+        }
+        if entries.isEmpty { return true }
+        return await call({ try await $0.write(entries) }) != nil
+    }
+
+    /// Queues a changed key. The key is not read from the store until the change has been written.
+    package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) { state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp) } }
+}

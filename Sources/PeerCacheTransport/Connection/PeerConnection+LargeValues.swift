@@ -1,0 +1,197 @@
+internal import DequeModule
+internal import NIOCore
+internal import PeerCacheCore
+internal import PeerCacheProtocol
+
+/// Sends values above ``WireLimits/chunkBytes``. Both ends limit the memory for them, so senders queue until they can reserve some.
+extension PeerConnection {
+    /// A value that is being sent in chunks.
+    struct LargeValue {
+        let id: UInt64
+        let isResponse: Bool
+        /// Whether to send the value even if the caller has stopped waiting.
+        let mustSend: Bool
+        /// The size of the whole value. It stays reserved until the last chunk, because the receiver buffers the value until then.
+        let bytes: Int
+        var rest: ByteBuffer
+    }
+
+    /// Identifies a queued value: a local request by a local counter, or a response by the ID of the peer's request.
+    enum ReservationID: Hashable, Sendable {
+        case call(UInt64)
+        case answer(UInt64)
+    }
+    struct PendingReservation {
+        let turn: ReservationID
+        let bytes: Int
+        /// Whether this queue is the only thing that keeps the value in memory.
+        let isRetainedByQueue: Bool
+        /// Returns whether the caller has stopped waiting, or is `nil` if it never does. Called under the lock.
+        var isAbandoned: (@Sendable () -> Bool)?
+        let deadlineNanoseconds: Int64
+        let completion: @Sendable (PeerCallError?) -> Void
+    }
+
+    /// The memory budget for large values, with the bytes in use and the queue of senders that are waiting for a reservation.
+    struct LargeValueBudget {
+        var bytes = 0
+        var waiting = Deque<PendingReservation>()
+        /// Whether `admit()` is running. That call also admits senders for which memory becomes free in the meantime.
+        var isAdmitting = false
+
+        var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
+        var keptBytes: Int { waiting.reduce(0) { $1.isRetainedByQueue ? $0 + $1.bytes : $0 } }
+
+        /// Whether `additional` bytes fit into the budget. A single value always fits, whatever its size.
+        func fits(_ additional: Int, in bytesMax: Int) -> Bool { bytes == 0 || bytes + additional <= bytesMax }
+
+        mutating func take(_ reservationID: ReservationID) -> PendingReservation? {
+            waiting.firstIndex { $0.turn == reservationID }.map { waiting.remove(at: $0) }
+        }
+
+        /// Removes and returns the expired waiters, and the oldest of those without a waiting caller once they exceed `leftBytesMax`.
+        mutating func removeExpired(nowNanoseconds: Int64, leftBytesMax: Int) -> [PendingReservation] {
+            var expired: [PendingReservation] = [], rest = Deque<PendingReservation>(), leftBytes = 0
+            for one in waiting.reversed() {
+                let wasAbandoned = one.isAbandoned?() == true
+                if wasAbandoned { leftBytes += one.bytes }
+                if one.deadlineNanoseconds <= nowNanoseconds || (wasAbandoned && leftBytes > leftBytesMax) {
+                    expired.append(one)
+                } else {
+                    rest.prepend(one)
+                }
+            }
+            waiting = rest
+            return expired
+        }
+    }
+
+    /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``releaseReservation(room:)``.
+    /// - Parameters:
+    ///   - isRetainedByQueue: Whether only this queue keeps the value in memory. Such values have their own limit.
+    ///   - isAbandoned: See ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
+    /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
+    func room(
+        for bytes: Int, isRetainedByQueue: Bool, isAbandoned: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64
+    ) async -> PeerCallError? {
+        let reservationID = state.withLock { state in
+            state.transfers &+= 1
+            return ReservationID.call(state.transfers)
+        }
+        return await withTaskCancellationHandler {
+            await withUnsafeContinuation { (continuation: UnsafeContinuation<PeerCallError?, Never>) in
+                wait(
+                    PendingReservation(
+                        turn: reservationID, bytes: bytes, isRetainedByQueue: isRetainedByQueue, isAbandoned: isAbandoned,
+                        deadlineNanoseconds: deadlineNanoseconds
+                    ) {
+                        continuation.resume(returning: $0)
+                    })
+                if Task.isCancelled { withdraw(reservationID) }
+            }
+        } onCancel: {
+            withdraw(reservationID)
+        }
+    }
+
+    /// Reserves memory for a large response in FIFO order, and then calls `body`, which must respond and call ``releaseReservation(room:)``. `body`
+    /// is not called if the request is cancelled, the connection closes, or the queue is full.
+    /// - Parameter isRetainedByQueue: Whether `body` keeps the value in memory. Such responses have their own limit.
+    package func reserve(for bytes: Int, answering id: UInt64, isRetainedByQueue: Bool, _ body: @escaping @Sendable () -> Void) {
+        wait(
+            PendingReservation(turn: .answer(id), bytes: bytes, isRetainedByQueue: isRetainedByQueue, deadlineNanoseconds: .max) {
+                refusal in
+                switch refusal {
+                case nil: body()
+                case .overloaded: self.respond(WireResponse(id: id, status: .overloaded))
+                default: break
+                }
+            })
+    }
+
+    private func wait(_ waiting: PendingReservation) {
+        let refusal: PeerCallError? = state.withLock { state in
+            if state.isClosed { return .unreachable }
+            if case .call = waiting.turn, state.ending.deadline != nil { return .unreachable }
+            if state.room.waiting.count >= limits.requestsMax { return .overloaded }
+            if waiting.isRetainedByQueue, state.room.keptBytes + waiting.bytes > limits.largeBytesMax { return .overloaded }
+            state.room.waiting.append(waiting)
+            return nil
+        }
+        if let refusal { waiting.completion(refusal) } else { admit() }
+    }
+
+    /// Releases a reservation. Either the value has been enqueued, which is accounted for separately, or it will not be sent.
+    package func releaseReservation(room bytes: Int) {
+        state.withLock { $0.room.bytes -= bytes }
+        admit()
+    }
+
+    /// Grants reservations in FIFO order while they fit.
+    func admit() {
+        while true {
+            let next: PendingReservation? = state.withLock { state in
+                guard !state.room.isAdmitting, let first = state.room.waiting.first,
+                    state.room.fits(first.bytes, in: limits.largeBytesMax)
+                else { return nil }
+                state.room.bytes += first.bytes
+                state.room.isAdmitting = true
+                return state.room.waiting.removeFirst()
+            }
+            guard let next else { return }
+            next.completion(nil)
+            state.withLock { $0.room.isAdmitting = false }
+        }
+    }
+
+    private func withdraw(_ reservationID: ReservationID) {
+        let waiting = state.withLock { $0.room.take(reservationID) }
+        waiting?.completion(.cancelled)
+        // The next waiter may fit now.
+        if waiting != nil { admit() }
+    }
+
+    /// Stops sending a large response because the peer has cancelled the request.
+    func drop(answer id: UInt64) {
+        let (waiting, isSending): (PendingReservation?, Bool) = state.withLock { state in
+            if state.room.isEmpty { return (nil, false) }
+            return (state.room.take(.answer(id)), stopSending(id, isResponse: true, &state))
+        }
+        waiting?.completion(.cancelled)
+        if waiting != nil || isSending { admit() }
+    }
+
+    /// Stops sending a value that no caller is waiting for. The lock must be held.
+    /// - Returns: Whether the value was being sent, in which case its memory has been released.
+    @discardableResult
+    func stopSending(_ id: UInt64, isResponse: Bool, _ state: inout State) -> Bool {
+        let index = state.large.firstIndex { $0.id == id && $0.isResponse == isResponse && !$0.mustSend }
+        guard let index else { return false }
+        state.room.bytes -= state.large.remove(at: index).bytes
+        return true
+    }
+
+    /// Queues a value to be sent in chunks. The lock must be held.
+    func enqueue(_ value: ByteBuffer, id: UInt64, isResponse: Bool, mustSend: Bool = false, _ state: inout State) {
+        state.large.append(LargeValue(id: id, isResponse: isResponse, mustSend: mustSend, bytes: value.readableBytes, rest: value))
+        state.room.bytes += value.readableBytes
+    }
+
+    /// Encodes the next chunk if the window allows it. Values are sent one at a time, so that each completes and frees its memory as early
+    /// as possible. Requests and responses alternate, so that writes do not wait behind all reads. The lock must be held.
+    /// - Returns: Whether this was the value's last chunk, in which case its memory has been released.
+    func appendChunk(_ state: inout State) -> Bool {
+        guard state.window.isOpen, !state.large.isEmpty else { return false }
+        let index = state.large.firstIndex { $0.isResponse != state.lastChunkWasResponse } ?? 0
+        let (id, isResponse) = (state.large[index].id, state.large[index].isResponse)
+        state.lastChunkWasResponse = isResponse
+        let count = min(state.large[index].rest.readableBytes, WireLimits.chunkBytes)
+        if let chunk = state.large[index].rest.readSlice(length: count) {
+            state.window.sent(at: ClusterClock.monotonicNanoseconds, isWhole: count == WireLimits.chunkBytes)
+            chunk.withUnsafeReadableBytes { state.frames.append(chunk: $0, id: id, isResponse: isResponse) }
+        }
+        if state.large[index].rest.readableBytes > 0 { return false }
+        state.room.bytes -= state.large.remove(at: index).bytes
+        return true
+    }
+}

@@ -1,0 +1,71 @@
+internal import DequeModule
+internal import NIOCore
+internal import PeerCacheCore
+internal import PeerCacheProtocol
+
+/// Fails requests and closes the connection when the peer is unresponsive, slow or gone.
+extension PeerConnection {
+    /// Fails all pending requests and reservations after the channel has closed.
+    func closed() {
+        let ended = state.withLock { state in
+            state.isClosed = true
+            state.direct = nil
+            state.large.removeAll()
+            return takeAllWaiting(&state)
+        }
+        end(ended)
+    }
+
+    /// The lock must be held.
+    func takeAllWaiting(_ state: inout State) -> (calls: [PendingCall], forRoom: Deque<PendingReservation>) {
+        defer { state.room.waiting.removeAll() }
+        return (state.table.takeAll(), state.room.waiting)
+    }
+
+    func end(_ waiting: (calls: [PendingCall], forRoom: Deque<PendingReservation>)) {
+        for call in waiting.calls { call.resume(returning: .failure(.closed)) }
+        for one in waiting.forRoom { one.completion(.unreachable) }
+    }
+
+    /// Fails requests that have timed out, and closes the connection if it is making no progress.
+    func sweep(nowNanoseconds: Int64) {
+        let (expired, expiredReservations, isStalled, shouldProbe) = state.withLock { state in
+            let silentMax = limits.unresponsiveTimeout.nanosecondsSaturating
+            state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probed } ?? 0
+            state.isUnresponsive =
+                state.unansweredNanoseconds > silentMax * 3 / 5 && nowNanoseconds - state.lastReceivedNanoseconds > silentMax
+            let expired = state.table.takeExpired(
+                nowNanoseconds: nowNanoseconds, sentBefore: state.isUnresponsive ? nowNanoseconds - silentMax : .min,
+                silence: state.silence)
+            for (id, _) in expired {
+                state.frames.append(cancel: id)
+                stopSending(id, isResponse: false, &state)
+            }
+            let waitingSince = state.stalledSince ?? (state.large.isEmpty ? nil : state.window.waitingSince)
+            let isStalled = waitingSince.map { nowNanoseconds - $0 > limits.writeTimeout.nanosecondsSaturating } ?? false
+            let expiredReservations = state.room.removeExpired(nowNanoseconds: nowNanoseconds, leftBytesMax: limits.largeBytesMax)
+            return (expired, expiredReservations, isStalled, sendLivenessProbe(&state, nowNanoseconds))
+        }
+        for one in expiredReservations { one.completion(.overloaded) }
+        if !expiredReservations.isEmpty || !expired.isEmpty { admit() }
+        for (_, waiter) in expired { waiter.resume(returning: .failure(.timedOut)) }
+        if isStalled { giveUp() } else if !expired.isEmpty || shouldProbe { flush() }
+        advanceClose()
+    }
+
+    /// Probes a slow peer with a cheap `readClock` request, because gossip on any one connection is rare in a large cluster. Any frame
+    /// shows that the peer is alive, so the response is ignored. One probe is enough, because TCP is reliable.
+    private func sendLivenessProbe(_ state: inout State, _ nowNanoseconds: Int64) -> Bool {
+        let before = nowNanoseconds - limits.unresponsiveTimeout.nanosecondsSaturating * 2 / 5
+        guard state.table.count > 0, state.lastProbeNanoseconds <= state.lastReceivedNanoseconds,
+            state.lastReceivedNanoseconds < before
+                || state.table.needsProbe(lastReceived: state.lastReceivedNanoseconds, now: nowNanoseconds)
+        else { return false }
+        state.lastProbeNanoseconds = nowNanoseconds
+        state.transfers &+= 1
+        var probe = WireRequest(kind: .readClock, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+        probe.id = 1 << 63 | state.transfers
+        state.frames.append(probe)
+        return true
+    }
+}

@@ -1,0 +1,91 @@
+internal import NIOCore
+internal import PeerCacheCore
+internal import PeerCacheMembership
+
+/// Drives the transport's `GossipMachine` on one event loop. It delivers inputs, executes effects in order and manages the timer.
+final class MembershipDriver: Sendable {
+    private struct State {
+        var machine: GossipMachine
+        var timer: Scheduled<Void>?
+        var deadline: Instant?
+        var version: UInt64?
+        var isStopped = false
+    }
+
+    private let loop: any EventLoop
+    private let transport: PeerTransport
+    private let state: Lock<State>
+
+    init(machine: GossipMachine, loop: any EventLoop, transport: PeerTransport) {
+        self.loop = loop
+        self.transport = transport
+        state = Lock(State(machine: machine))
+    }
+
+    /// Submits an input from any thread, and calls `done` once it has been handled. Inputs from one thread are handled in order.
+    func handle(_ input: GossipMachine.Input, done: @escaping @Sendable () -> Void = {}) {
+        loop.execute {
+            self.step(input)
+            done()
+        }
+    }
+
+    /// Starts the search for other members. Returns once it has started, or if the loop has been shut down.
+    func join() async { _ = await loop.perform { self.step(.command(.join)) } }
+
+    /// Stops the machine, announcing `left` if `isLeaving` is set. No events follow. Returns `false` if the loop has been shut down.
+    func finish(isLeaving: Bool) async -> Bool {
+        await loop.perform {
+            if isLeaving { self.step(.command(.stopped)) }
+            self.stop()
+        }
+    }
+
+    /// The machine's current member list. Takes one lock.
+    var view: MembershipView { state.withLock { $0.machine.snapshot() } }
+
+    var solitude: BootstrapStatus? { state.withLock { $0.machine.bootstrapStatus } }
+
+    var isSearching: Bool { state.withLock { $0.machine.isSearching } }
+
+    var healthScore: Int { state.withLock { $0.machine.healthScore } }
+
+    var myRecord: MemberRecord { state.withLock { $0.machine.me } }
+
+    private func stop() {
+        state.withLock { state in
+            state.isStopped = true
+            state.timer?.cancel()
+        }
+    }
+
+    private func step(_ input: GossipMachine.Input) {
+        let now = transport.clock.now()
+        var effects: [GossipMachine.Effect] = []
+        let changed: MembershipView? = state.withLock { state in
+            guard !state.isStopped else { return nil }
+            state.machine.handle(input, now: now, into: &effects)
+            schedule(&state, now)
+            let view = state.machine.snapshot()
+            guard view.version != state.version else { return nil }
+            state.version = view.version
+            return view
+        }
+        for effect in effects { transport.perform(effect) }
+        transport.stepped(changed)
+    }
+
+    private func schedule(_ state: inout State, _ now: Instant) {
+        let deadline = state.machine.nextDeadline
+        guard deadline != state.deadline || state.timer == nil else { return }
+        state.timer?.cancel()
+        state.deadline = deadline
+        state.timer = deadline.map { deadline in
+            let wait = max(0, deadline.nanoseconds - now.nanoseconds)
+            return loop.scheduleTask(in: .nanoseconds(wait)) {
+                self.state.withLock { $0.timer = nil }
+                self.step(.tick)
+            }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// A caller keeps a write in its journal until the owner reports that every replica has it.
+@Suite(.parallel, .timeLimit(.minutes(2))) struct ReplicationTrackerTests {
+    /// A round of tracking begins while the write waits for its first replica.
+    @Test func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
+        try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            let stamp = Lock(Stamp.zero), progressWhenPolled = Lock<UInt64?>(nil)
+            let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
+                guard request.kind == .apply else { return false }
+                stamp.withLock { $0 = request.stamp }
+                peer.engine.writes.copies.tick()
+                connection.respond(WireResponse(id: request.id, status: .ok))
+                return true
+            }
+            let ignoreWrites: ScriptedPeer.Responder = { request, _ in
+                if request.kind == .readClock, stamp.withLock({ $0 > .zero }) {
+                    progressWhenPolled.withLock { $0 = $0 ?? peer.engine.writes.copies.replicatedThrough }
+                }
+                return request.kind == .apply
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: confirmAfterRoundBegan) { _, _ in
+                try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: ignoreWrites) { _, _ in
+                    try await eventually("all three peers are in the placement") {
+                        peer.cluster.table.routing.replicas(0, copies: 3).count == 3
+                    }
+                    let key = try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) })
+                    try await cache.set(key, "v")
+                    try await eventually("the second replica is polled") { progressWhenPolled.withLock { $0 != nil } }
+                }
+            }
+            #expect(try #require(progressWhenPolled.withLock { $0 }) < stamp.withLock { $0.clock })
+        }
+    }
+
+    /// A replica can answer a later request although a copy was dropped, so its answer does not end the tracking.
+    @Test func localBatchIsTrackedByTheJournal() async throws {
+        try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }) { _, _ in
+                try await eventually("both peers are in the placement") { peer.cluster.table.routing.replicas(0, copies: 2).count == 2 }
+                let hash = { (key: Int) in cache.untyped.hash(key.keyBytes) }
+                let keys = (0..<1_000).filter { peer.cluster.table.routing.isOwned(hash($0)) }.prefix(2)
+                try await eventually("the peer serves the keys") { keys.allSatisfy { peer.engine.replicator.isServing(hash($0)) } }
+                // An unfinished write keeps the tracker from reporting progress.
+                let bufferIndex = peer.engine.writes.copies.began()
+                try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "v") }))
+                #expect(peer.engine.writes.journal.count == 2)
+                peer.engine.writes.copies.ended(bufferIndex)
+                try await eventually("the journal is empty") { peer.engine.writes.journal.count == 0 }
+            }
+        }
+    }
+}

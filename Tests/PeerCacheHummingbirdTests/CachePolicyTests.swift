@@ -1,0 +1,117 @@
+#if Hummingbird
+import HTTPTypes
+import Hummingbird
+import NIOCore
+import PeerCache
+import Testing
+
+@testable import PeerCacheHummingbird
+import PeerCacheTestTraits
+
+/// Tests which responses may be cached, for which clients and for how long.
+@Suite(.realTime) struct CachePolicyTests {
+    private func terms(
+        _ control: String?, status: HTTPResponse.Status = .ok, _ more: HTTPFields = [:], request: HTTPFields = [:], ttl: Duration? = nil
+    ) throws -> CachePolicy? {
+        var fields = more
+        fields[.cacheControl] = control
+        let visit = try #require(
+            RequestDirectives(
+                Request(
+                    head: .init(method: .get, scheme: nil, authority: nil, path: "/", headerFields: request), body: .init(buffer: .init())))
+        )
+        return CachePolicy(Response(status: status, headers: fields), to: visit, .init(ttl: ttl, staleFor: .seconds(100)))
+    }
+
+    @Test(arguments: [
+        ("max-age=60", 60), ("public, max-age=60", 60), ("MAX-AGE = \"60\"", 60), ("max-age=60, s-maxage=5", 5),
+        ("s-maxage=0, max-age=60", nil),
+        ("max-age=60, max-age=7", 7), ("max-age=-1", nil), ("max-age=x", nil), ("max-age", nil),
+        ("max-age=99999999999999999999", 365 * 86_400),
+        ("no-store, max-age=60", nil), ("no-cache, max-age=60", nil), ("private, max-age=60", nil), ("private=\"a, b\", max-age=60", nil),
+        ("public", nil), ("", nil), (",,=,;", nil),
+    ])
+    func freshnessLifetimeFollowsCacheControl(control: String, seconds: UInt64?) throws {
+        #expect(try terms(control)?.freshMilliseconds == seconds.map { $0 * 1000 })
+    }
+
+    @Test(arguments: [#"ext="a, public, b""#, #"ext="a\\", b="c, public, d""#, #"ext="a\", public, b""#, #"ext="a, no-store, b""#])
+    func directivesInsideQuotedStringsAreIgnored(extensions: String) throws {
+        #expect(try terms("\(extensions), max-age=9")?.audience == .withoutAuthorization)
+    }
+
+    @Test func unterminatedQuotedStringPreventsCaching() throws {
+        #expect(try terms(#"max-age=9, ext="a, private"#) == nil)
+    }
+
+    @Test func defaultTTLAppliesOnlyToCacheableResponses() throws {
+        #expect(try terms(nil) == nil)
+        #expect(try terms(nil, ttl: .milliseconds(1_500))?.freshMilliseconds == 1_500)
+        #expect(try terms("public", ttl: .seconds(9))?.audience == .everyone)
+        #expect(try terms("no-cache", ttl: .seconds(9)) == nil)
+        #expect(try terms(nil, [.expires: "0"], ttl: .seconds(9)) == nil)
+        #expect(try terms(nil, status: .found, ttl: .seconds(9)) == nil)
+        #expect(try terms("max-age=9", status: .found) != nil)
+        for status in [HTTPResponse.Status.internalServerError, .partialContent, .notModified, .unauthorized] {
+            #expect(try terms("public, max-age=9", status: status) == nil)
+        }
+        for more: HTTPFields in [[.setCookie: "a=b"], [.vary: "accept, *"], [.contentType: "text/event-stream; charset=utf-8"]] {
+            #expect(try terms("public, max-age=9", more) == nil)
+        }
+    }
+
+    @Test func audienceDependsOnCookiesAndAuthorization() throws {
+        let cookie: HTTPFields = [.cookie: "a=b"], credentials: HTTPFields = [.authorization: "Bearer x"]
+        #expect(try terms(nil, request: cookie, ttl: .seconds(9)) == nil)
+        #expect(try terms("max-age=9", request: cookie)?.audience == .withoutAuthorization)
+        #expect(try terms("max-age=9", request: credentials) == nil)
+        #expect(try terms("public, max-age=9", request: credentials)?.audience == .everyone)
+    }
+
+    @Test(arguments: [
+        ("max-age=1", 100, 100), ("max-age=1, stale-while-revalidate=7", 7, 100), ("max-age=1, stale-if-error=500", 100, 100),
+        ("max-age=1, must-revalidate, stale-if-error=5", 0, 0), ("s-maxage=1", 0, 0), ("max-age=1, stale-while-revalidate=0", 0, 100),
+    ])
+    func staleWindowsFollowDirectivesUpToStaleFor(control: String, stale: UInt64, error: UInt64) throws {
+        let terms = try #require(try terms(control))
+        #expect(terms.staleWhileRevalidateMilliseconds == stale * 1000 && terms.staleIfErrorMilliseconds == error * 1000)
+    }
+
+    @Test func codecRoundTripsEveryEntryKind() throws {
+        let terms = CachePolicy(
+            audience: .withoutAuthorization, freshMilliseconds: 1, staleWhileRevalidateMilliseconds: 2, staleIfErrorMilliseconds: 3)
+        let fields: HTTPFields = [.contentType: "text/plain", .eTag: "\"x\"", .link: "a", .link: "b"]
+        let page = Page(
+            status: .init(code: 404, reasonPhrase: "Gone away"), fields: fields, body: ByteBuffer(string: "body"), policy: terms,
+            generatedAt: 77,
+            scheme: "http x=https")
+        let bytes = try ValueCodec.cachedResponse.encode(.page(page))
+        guard case .page(let decoded) = try ValueCodec.cachedResponse.decode(bytes) else { throw MalformedResponseError() }
+        #expect(
+            decoded.response.headers == page.response.headers && decoded.body == page.body && decoded.policy == terms
+                && decoded.generatedAt == 77)
+        #expect(decoded.status.code == 404 && decoded.status.reasonPhrase == "Gone away")
+        // Decoding must fail if the bytes are truncated anywhere before the body.
+        for count in 0..<(bytes.readableBytes - 4) {
+            #expect(throws: MalformedResponseError.self) {
+                try ValueCodec.cachedResponse.decode(try #require(bytes.getSlice(at: 0, length: count)))
+            }
+        }
+        let variants = Variants(names: [.accept, .cookie])
+        guard case .varies(let other) = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.varies(variants))) else {
+            throw MalformedResponseError()
+        }
+        #expect(other.id == variants.id && other.names == variants.names)
+        guard case .uncacheable = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.uncacheable)) else {
+            throw MalformedResponseError()
+        }
+        guard case .tooLarge = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.tooLarge)) else {
+            throw MalformedResponseError()
+        }
+    }
+}
+
+extension HTTPField.Name {
+    fileprivate static let link = Self("Link")!
+}
+#endif

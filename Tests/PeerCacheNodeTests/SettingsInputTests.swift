@@ -1,0 +1,209 @@
+#if Node
+import ArgumentParser
+import Foundation
+import Logging
+import PeerCacheCore
+import PeerCacheMembership
+import Testing
+
+@testable import PeerCache
+@testable import peercache_node
+import PeerCacheTestTraits
+
+/// Checks that common spellings and editor artifacts in settings either work as intended or produce a message that names the cause.
+@Suite(.parallel) final class SettingsInputTests {
+    private static let secret = "0123456789abcdef0123456789abcdef"
+    private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
+    private let recorder = Recorder()
+
+    private struct Recorder: LogHandler {
+        final class Lines: Sendable { let all = Lock<[String]>([]) }
+        let lines = Lines()
+        var metadata: Logger.Metadata = [:]
+        var logLevel = Logger.Level.warning
+
+        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+            get { metadata[key] }
+            set { metadata[key] = newValue }
+        }
+
+        func log(event: LogEvent) { lines.all.withLock { $0.append(event.message.description) } }
+    }
+
+    init() throws { try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true) }
+
+    deinit { try? FileManager.default.removeItem(at: folder) }
+
+    private func file(_ bytes: some Sequence<UInt8>) throws -> String {
+        let file = folder.appending(path: UUID().uuidString)
+        try Data(bytes).write(to: file)
+        return file.path
+    }
+
+    private func settings(_ environment: [String: String], _ arguments: [String] = []) throws -> Settings {
+        try NodeCommand.parse(arguments).settings(environment: environment, logger: Logger(label: "node") { [recorder] _ in recorder })
+    }
+
+    private var warnings: [String] { recorder.lines.all.withLock { $0 } }
+
+    /// Returns the error message with which a node refuses to start.
+    private func refusal(_ environment: [String: String], _ arguments: [String] = []) throws -> String {
+        let settings = try settings(environment.merging(["PEERCACHE_REDIS": "127.0.0.1:0"]) { given, _ in given }, arguments)
+        let error = try #require(throws: PeerCacheError.self) { try Node(settings) }
+        return OptionNames.message(for: error, settings: settings)
+    }
+
+    // MARK: Names
+
+    @Test(
+        arguments: [
+            ("PEERCACHE_PEER", "PEERCACHE_PEERS"), ("PEERCACHE_MEMROY", "PEERCACHE_MEMORY"),
+            ("PEERCACHE_PASSWORD", "PEERCACHE_REDIS_PASSWORD"),
+            ("peercache_peers", "PEERCACHE_PEERS"), ("PEER_CACHE_DNS", "PEERCACHE_DNS"), ("\u{FEFF}PEERCACHE_BIND", "PEERCACHE_BIND"),
+            ("PEERCACHE_PORT", nil), ("PEERCACHE_SEED_HOSTS", nil), ("PEERCACHE_REDIS_PORT", nil),
+        ] as [(String, String?)])
+    func unknownVariableIsLoggedWithoutItsValue(variable: String, suggestion: String?) throws {
+        _ = try settings([variable: "hunter2"]).node
+        let warning = try #require(warnings.first)
+        #expect(warning.contains(variable.replacing("\u{FEFF}", with: "")) && !warning.contains("hunter2"), "\(warning)")
+        #expect(warning.split(separator: "did you mean ").dropFirst().first.map(String.init) == suggestion.map { $0 + "?" })
+    }
+
+    @Test func variablesOfKubernetesAndOfTheBuildAreNotLogged() throws {
+        let link = "tcp://127.0.0.1:7600"
+        _ = try settings([
+            "PEERCACHE_SERVICE_HOST": "127.0.0.1", "PEERCACHE_SERVICE_PORT": "7600", "PEERCACHE_SERVICE_PORT_REDIS": "6379",
+            "PEERCACHE_PORT": link, "PEERCACHE_PORT_7600_TCP": link, "PEERCACHE_PORT_7600_TCP_PROTO": "tcp", "PEERCACHE_REDIS_PORT": link,
+            "PEERCACHE_ADMIN_SERVICE_HOST": "127.0.0.1", "PEERCACHE_OPTIMIZE": "1", "PEERCACHE_CI": "1", "PEERCACHE_SEED": "7",
+            "PEERCACHE_FUZZ_TARGET": "wire",
+            "PEERCACHE_NODE": ".build/debug/peercache-node", "PEERCACHE_TTL": "1h", "PATH": "/bin",
+        ]).node
+        #expect(warnings == [])
+    }
+
+    @Test func everyOptionIsAKnownSetting() throws {
+        let options = try NodeCommand.parse([]).optionValues.map(\.name)
+        #expect(options.contains("bind") && Set(options).isSubset(of: Settings.names))
+    }
+
+    @Test func repeatedPeersAccumulateAndOtherRepeatsAreLogged() throws {
+        let found = try settings([:], ["--peers", "a:1", "--peers", "b:2", "--memory", "8MB", "--memory", "9MB"]).node
+        #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.memory == .megabytes(9))
+        #expect(warnings == ["--memory was given 2 times; only the last value is used"])
+    }
+
+    @Test func misspeltOptionIsNamedWithoutItsValue() throws {
+        let error = try #require(throws: (any Error).self) { try NodeCommand.parse(["--memroy", "hunter2"]) }
+        let message = NodeCommand.message(for: error)
+        #expect(message.contains("--memroy") && !message.contains("hunter2"), "\(message)")
+    }
+
+    @Test func strayArgumentIsNotPrinted() async throws {
+        let error = try await #require(throws: (any Error).self) { try await NodeCommand.parse(["--peers", "a:1", "hunter2"]).run() }
+        let message = NodeCommand.message(for: error)
+        #expect(message.contains("commas") && !message.contains("hunter2"), "\(message)")
+    }
+
+    @Test func versionNamesTheProgram() throws {
+        let error = try #require(throws: (any Error).self) { try NodeCommand.parse(["--version"]) }
+        #expect(NodeCommand.exitCode(for: error) == .success)
+        #expect(NodeCommand.message(for: error).prefixMatch(of: /peercache-node \d+\.\d+\.\d+/) != nil)
+    }
+
+    // MARK: Values
+
+    @Test(arguments: [
+        ("256Mi", 256 << 20), ("0.5GB", 512 << 20), ("1.5Gi", 1536 << 20), ("268435456", 256 << 20), ("129e6", 129_000_000),
+        ("\"64MB\"", 64 << 20), ("\u{FEFF} 64\u{A0}MB\r", 64 << 20), ("256m", 256 << 20),
+    ])
+    func memoryAcceptsCommonSpellings(text: String, bytes: Int) throws {
+        #expect(try settings(["PEERCACHE_MEMORY": text]).node.memory == .bytes(bytes))
+    }
+
+    @Test func quotesAndLineEndingsAreRemovedFromPlainValues() throws {
+        let found = try settings([
+            "PEERCACHE_BIND": "'127.0.0.1:7700'\r", "PEERCACHE_PEERS": "\"a:1\", \"b:2\",\n", "PEERCACHE_ZONE": "“eu-1”",
+            "PEERCACHE_ROLE": "Peer ", "PEERCACHE_ADMIN": "\"\"", "PEERCACHE_SECRET_FILE": "\"\(try file(Self.secret.utf8))\"",
+        ]).node
+        #expect(found.bind.port == 7700 && "\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.identity.zone == "eu-1")
+        #expect(found.admin == nil && found.security != nil && warnings == [])
+    }
+
+    /// Running peers may have the same stray characters in their cluster name, and a rolling deploy must not split the cluster.
+    @Test(arguments: [("\"shop\"", "quotation marks"), ("\u{FEFF}shop", "byte-order mark"), ("shop\r", "CR"), ("shop ", "white space")])
+    func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
+        #expect(try settings(["PEERCACHE_CLUSTER": name]).node.cluster == name)
+        #expect(warnings.count == 1 && warnings.allSatisfy { $0.contains("PEERCACHE_CLUSTER") && $0.contains(cause) }, "\(warnings)")
+    }
+
+    @Test func numericDatabasesValueIsACount() throws {
+        #expect(try settings(["PEERCACHE_DATABASES": "16"]).databaseNames == settings([:]).databaseNames)
+        #expect(try settings(["PEERCACHE_DATABASES": "'2'\r"]).databaseNames == ["redis-0", "redis-1"])
+        #expect(try settings(["PEERCACHE_DATABASES": "16, pages"]).databaseNames == ["16", "pages"])
+    }
+
+    // MARK: Secrets
+
+    @Test func secretFilesWithWindowsEncodingsAreAccepted() throws {
+        let text = "\u{FEFF}\(Self.secret)\r\n"
+        let littleEndian = text.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }
+        let bigEndian = text.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
+        for bytes in [littleEndian, bigEndian, Array("\n\(Self.secret) \t\r\n\r\n".utf8)] {
+            #expect(try settings(["PEERCACHE_SECRET_FILE": file(bytes)]).secret("secret") == Self.secret)
+        }
+        let found = try settings(["PEERCACHE_ADMIN": "127.0.0.1:0", "PEERCACHE_ADMIN_TOKEN_FILE": file(text.utf8)]).node
+        #expect(found.admin?.token == Self.secret && warnings == [])
+        #expect(try refusal(["PEERCACHE_SECRET_FILE": file(littleEndian.dropFirst(2))]).contains("UTF-16"))
+    }
+
+    @Test(arguments: [("\u{FEFF}\(secret)", "byte-order mark"), ("\"\(secret)\"", "quotation marks"), ("\(secret)\u{200B}", "invisible")])
+    func sharedSecretIsKeptWithAWarning(text: String, cause: String) throws {
+        #expect(try settings(["PEERCACHE_SECRET_FILE": file("\(text)\r\n".utf8)]).secret("secret") == text)
+        #expect(warnings.count == 1 && warnings.allSatisfy { $0.contains(cause) && !$0.contains(Self.secret) }, "\(warnings)")
+    }
+
+    @Test(arguments: [
+        ("REDIS", "redis://:hunter2@127.0.0.1:6379"), ("REDIS", "hunter2@127.0.0.1:6379"), ("PEERS", "a:1,user:hunter2@b:2"),
+        ("DNS", "redis://hunter2"), ("OTHER_REGION", "us=redis://:hunter2@a:1"), ("TIER", "redis://user:a/hunter2"),
+        ("REDIS_PASSWORD_FILE", "hunter2"), ("SECRET", "hunter2"), ("DATABASES", "a, ,redis://:hunter2@b"),
+        ("MEMORY", "1GB\r\nPEERCACHE_SECRET=hunter2"),
+    ])
+    func errorsDoNotContainPasswords(name: String, value: String) throws {
+        let message = try refusal(["PEERCACHE_\(name)": value])
+        #expect(message.contains("PEERCACHE_\(name)") && !"\(message) \(warnings)".contains("hunter2"), "\(message)")
+    }
+
+    // MARK: Errors
+
+    @Test(arguments: [
+        ("--memory", "256", "without a unit counts as bytes"), ("--memory", "1,5GB", "comma"), ("--memory", "1MB", "at least"),
+        ("--memory", "900TB", "process is limited to"), ("--memory", "1GB # per node", "comment"), ("--value-max", "1GB", "use 1..."),
+        ("--peers", "a:1,b", "\"b\" has no port"), ("--peers", "a:1 b:2", "commas"), ("--dns", "cache", "has no port"),
+        ("--bind", "7600", "has no host"), ("--advertise", "0.0.0.0:1", "leave the option out"), ("--tier", "rediss://h", "TLS"),
+        ("--cluster", String(repeating: "c", count: 129), "129 bytes"), ("--zone", String(repeating: "z", count: 65), "65 bytes"),
+        ("--databases", "0", "1...1024"), ("--databases", "a,a", "twice"), ("--databases", String(repeating: "d", count: 129), "128 bytes"),
+    ])
+    func errorsNameTheOptionAndTheCause(option: String, value: String, cause: String) throws {
+        let message = try refusal([:], [option, value])
+        #expect(message.hasPrefix("\(option) (PEERCACHE_") && message.contains(cause), "\(message)")
+        #expect(!message.contains("`") && !message.contains(".megabytes"), "\(message)")
+    }
+
+    @Test func errorsAboutFilesNameTheirOption() throws {
+        let long = try file(String(repeating: "x", count: 600).utf8)
+        #expect(try refusal([:], ["--redis-password-file", long]).hasPrefix("The content of --redis-password-file"))
+        #expect(try refusal(["PEERCACHE_ADMIN_TOKEN": "é" + Self.secret], ["--admin", "[::1]:0"]).hasPrefix("PEERCACHE_ADMIN_TOKEN is"))
+        let tls = ["--tls-certificate", long, "--tls-roots", long, "--tls-names", "a.internal"]
+        #expect(try refusal([:], tls + ["--tls-key", "/no/such/key"]).hasPrefix("--tls-key (PEERCACHE_TLS_KEY): "))
+        let inline = try refusal(["PEERCACHE_TLS_KEY": "-----BEGIN PRIVATE KEY-----\nhunter2"], tls)
+        #expect(inline.contains("--tls-key") && !inline.contains("hunter2"), "\(inline)")
+        #expect(try refusal(["PEERCACHE_SECRET": Self.secret, "PEERCACHE_ACCEPTED_SECRET": Self.secret]).contains("needs --hash-key-file"))
+    }
+
+    @Test func loggedAdviceNamesOptions() {
+        let logger = Logger(label: "node") { [recorder] _ in OptionNamingLogHandler(base: recorder) }
+        for reason in [ForeignReason.cluster, .secret, .encryption, .http, .region, .settings] { logger.warning("\(reason.advice)") }
+        #expect(warnings.count == 6 && warnings.allSatisfy { $0.contains("--") && !$0.contains("`") }, "\(warnings)")
+    }
+}
+#endif

@@ -1,0 +1,64 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import Testing
+import PeerCacheTestTraits
+
+@Suite(.parallel) struct OwnerWriteTests {
+    @Test func ownerThatStopsServingStoresNothing() {
+        for var write in [OwnerWrite(ackedBy: 1, isCallerLocal: false), OwnerWrite(removingOlderThan: stamp(5))] {
+            let minted = write.stamp(above: stamp(1), mint: { $0.successor }, isServing: { false })
+            #expect(minted == nil)
+            #expect(write.next(after: .aborted, others: 1) == .refuse)
+        }
+    }
+
+    /// If the process is paused before it mints the stamp, the check must see that the lease has lapsed.
+    @Test func leaseIsCheckedAfterStampIsMinted() {
+        var write = OwnerWrite(ackedBy: 1, isCallerLocal: false), isServing = true
+        let minted = write.stamp(above: stamp(1)) {
+            isServing = false
+            return $0.successor
+        } isServing: {
+            isServing
+        }
+        #expect(minted == nil)
+    }
+
+    @Test func updateIsStoredOnlyIfLatestKnownStampIsUnchanged() {
+        func step(known: Stamp, mint: (Stamp) -> Stamp?) -> OwnerWrite.Step {
+            var write = OwnerWrite(ackedBy: 1, isCallerLocal: false, expectedStamp: stamp(5))
+            let minted = write.stamp(above: known, mint: mint, isServing: { true })
+            return write.next(after: minted == nil ? .aborted : .stored, others: 1)
+        }
+        #expect(step(known: stamp(6)) { $0.successor } == .conflict)
+        #expect(step(known: stamp(5)) { _ in nil } == .tooLate)
+        #expect(step(known: stamp(5)) { $0.successor } == .replicate(confirmations: 0, isRequired: false))
+    }
+
+    /// A removal replayed from the caller's journal is stamped just below the write, because another replica may have that write.
+    @Test func removeOlderDropsOlderEntriesButKeepsAcknowledgedWrite() {
+        var write = OwnerWrite(removingOlderThan: stamp(5))
+        let removal = write.stamp(above: stamp(4), mint: { $0.successor }, isServing: { true })
+        #expect(removal == stamp(5).predecessor)
+        #expect(write.next(after: .stored, others: 2) == .replicate(confirmations: 0, isRequired: false))
+        for held in [stamp(5).predecessor, stamp(5), stamp(6)] {
+            let none = write.stamp(above: held, mint: { $0.successor }, isServing: { true })
+            #expect(none == nil)
+            #expect(write.next(after: .aborted, others: 2) == .superseded)
+        }
+    }
+
+    @Test func writeWaitsForRequiredNumberOfReplicas() {
+        func copy(ackedBy: Int, isCallerHere: Bool, others: Int) -> OwnerWrite.Step {
+            OwnerWrite(ackedBy: ackedBy, isCallerLocal: isCallerHere).next(after: .stored, others: others)
+        }
+        #expect(copy(ackedBy: 1, isCallerHere: false, others: 2) == .replicate(confirmations: 0, isRequired: false))
+        #expect(copy(ackedBy: 1, isCallerHere: true, others: 2) == .replicate(confirmations: 1, isRequired: false))
+        #expect(copy(ackedBy: 1, isCallerHere: true, others: 0) == .replicate(confirmations: 0, isRequired: false))
+        #expect(copy(ackedBy: 2, isCallerHere: true, others: 2) == .replicate(confirmations: 1, isRequired: true))
+        #expect(copy(ackedBy: 3, isCallerHere: false, others: 1) == .replicate(confirmations: 1, isRequired: true), "a small cluster")
+    }
+
+    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+}

@@ -1,0 +1,72 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+import PeerCacheTestTraits
+
+@Suite(.parallel) struct DirtyBucketsTests {
+    private func buckets(_ indices: Int...) -> BucketSet { BucketSet(indices.compactMap { BucketIndex(index: $0) }) }
+
+    @Test func bucketSetRoundTripsAndSupportsSetOperations() throws {
+        var set = buckets(0, 7, 8, 4_711, BucketIndex.count - 1)
+        #expect(set.buckets.map(\.index).sorted() == [0, 7, 8, 4_711, BucketIndex.count - 1] && set.count == 5)
+        let bytes = set.bytes
+        #expect(bytes.count == BucketSet.byteCount)
+        #expect(bytes.withUnsafeBytes { BucketSet($0) } == set)
+        #expect(bytes.dropLast().withUnsafeBytes { BucketSet($0) } == nil)
+        #expect(set.intersection(SlotSet([Slot(index: 0)].compactMap(\.self))) == buckets(0, 7))
+        set.formUnion(buckets(1, 7))
+        #expect(set.count == 6 && BucketSet.all.count == BucketIndex.count && BucketSet().isEmpty)
+    }
+
+    /// The other region's databases may have received the writes just as late as its caches.
+    @Test func delayedInvalidationIsRepeated() {
+        var debt = DirtyBuckets()
+        #expect(debt.take(at: 0) == nil && debt.oldest == nil)
+        debt.markDirty(buckets(1), at: 1_000)
+        debt.markDirty(buckets(2), at: 50_000)
+        #expect(debt.oldest == 1_000)
+        #expect(debt.take(at: 61_000) == buckets(1, 2))
+        // Only one request is in flight at a time.
+        debt.markDirty(buckets(3), at: 61_000)
+        #expect(debt.take(at: 61_000) == nil && debt.oldest == 1_000 && debt.all == buckets(1, 2, 3))
+        debt.requeue(at: 61_000)
+        #expect(debt.oldest == 1_000)
+        #expect(debt.take(at: 61_000) == buckets(1, 2, 3))
+        debt.acknowledge(at: 61_000, lag: 5_000)
+        #expect(debt.oldest == nil && debt.all == buckets(1, 2, 3))
+        #expect(debt.take(at: 120_999) == nil)
+        // New buckets are sent with the repeats that are due, and get their own repeat time.
+        debt.markDirty(buckets(4), at: 121_000)
+        #expect(debt.take(at: 121_000) == buckets(1, 2, 3, 4))
+        debt.acknowledge(at: 121_000, lag: 5_000)
+        #expect(debt.all == buckets(4) && debt.take(at: 125_999) == nil)
+        #expect(debt.take(at: 126_000) == buckets(4))
+        // A repeat that is scheduled while a request is in flight keeps its own time.
+        debt.scheduleRepeat(buckets(5), late: 10_000, lag: 5_000, at: 126_000)
+        debt.requeue(at: 126_000)
+        #expect(debt.take(at: 126_000) == buckets(4))
+        debt.acknowledge(at: 126_000, lag: 5_000)
+        #expect(debt.take(at: 135_999) == nil && debt.take(at: 136_000) == buckets(5))
+        debt.acknowledge(at: 136_000, lag: 5_000)
+        #expect(debt.take(at: 136_000) == buckets(4))
+        debt.acknowledge(at: 136_000, lag: 5_000)
+        #expect(debt.all.isEmpty && debt.take(at: 1 << 50) == nil)
+    }
+
+    @Test func replicatedWritesAreTrackedFor15SecondsOrWhileRegionIsUnreachable() throws {
+        var recent = RecentReplicatedWrites()
+        recent.tick(at: 100_000, keepsRecords: false)
+        let bucket = try #require(BucketIndex(index: 5)), slot = try #require(Slot(index: 0)), owner = PeerID(high: 0, low: 1)
+        recent.insert(bucket)
+        #expect(recent.takeBucketsOfDepartedOwners { _ in true }.isEmpty)
+        recent.moved(slot, from: owner)
+        for time in stride(from: Int64(100_100), to: 300_000, by: 100) { recent.tick(at: time, keepsRecords: true) }
+        recent.tick(at: 314_000, keepsRecords: false)
+        #expect(recent.takeBucketsOfDepartedOwners { $0 != owner }.isEmpty)
+        recent.tick(at: 315_000, keepsRecords: false)
+        #expect(recent.buckets == buckets(5) && recent.takeBucketsOfDepartedOwners { $0 == owner } == buckets(5))
+        #expect(recent.takeBucketsOfDepartedOwners { $0 == owner }.isEmpty, "it was told")
+        recent.tick(at: 330_000, keepsRecords: false)
+        #expect(recent.buckets.isEmpty)
+    }
+}

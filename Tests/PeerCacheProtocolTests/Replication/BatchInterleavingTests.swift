@@ -1,0 +1,91 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import Testing
+import PeerCacheTestTraits
+
+/// Tests races between transfer batches, repairs and late writes, using a source store and a target store.
+@Suite(.parallel) struct BatchInterleavingTests {
+    private let (source, target): (StoreFixture, StoreFixture)
+    private let key: TestKey
+
+    init() throws {
+        (source, target) = (try StoreFixture(), try StoreFixture())
+        key = source.key("k")
+    }
+
+    private func page(_ fixture: StoreFixture) throws -> [UInt8] {
+        try #require(
+            fixture.store.transferBatch(PullRequest(slots: [fixture.slot], bucket: 0), now: StoreFixture.now) { _ in Array("users".utf8) })
+    }
+
+    private var context: BatchContext {
+        BatchContext(
+            cache: { [cache = target.cache] _ in cache }, holds: { _, _ in true }, hash: { [hash = key.id.hash] _, _ in hash },
+            accepts: { _ in true }, now: StoreFixture.now)
+    }
+
+    private func takeIn(_ page: [UInt8], isDoubtful: Bool = false) throws {
+        _ = try page.withUnsafeBytes {
+            try target.store.merge($0, request: PullRequest(slots: [target.slot], bucket: 0), isPossiblyStale: isDoubtful, context)
+        }
+    }
+
+    @Test func batchDoesNotOverwriteNewerWrite() throws {
+        source.apply(key, StoreFixture.stamp(5))
+        let page = try page(source)
+        target.apply(key, StoreFixture.stamp(9))
+        try takeIn(page)
+        #expect(target.held(key)?.stamp == StoreFixture.stamp(9))
+    }
+
+    /// The tombstone is evicted before the batch is built, so the batch carries only the watermark.
+    @Test func watermarkFromBatchRejectsLateWrite() throws {
+        source.applyTombstone(key, StoreFixture.stamp(9))
+        #expect(source.drop(key))
+        try takeIn(try page(source))
+        #expect(target.apply(key, StoreFixture.stamp(5)) == .discarded)
+        #expect(target.held(key) == nil)
+    }
+
+    @Test func repairDoesNotRestoreDroppedEntry() throws {
+        source.apply(key, StoreFixture.stamp(5))
+        target.apply(key, StoreFixture.stamp(5))
+        #expect(target.drop(key))
+        let bucket = BucketIndex(hash: key.id.hash)
+        let summary = try #require(source.store.summary(of: bucket, now: StoreFixture.now))
+        #expect(target.store.differences(from: [summary], now: StoreFixture.now) { _ in true } == [])
+        try takeIn(try page(source))
+        #expect(target.held(key) == nil && source.held(key) != nil)
+    }
+
+    /// The old watermarks would otherwise reject the transferred entries.
+    @Test func regainedSlotStartsWithoutWatermarks() throws {
+        target.apply(key, StoreFixture.stamp(9))
+        #expect(target.drop(key))
+        target.store.release(target.slot)
+        target.store.adopt(target.slot)
+        source.apply(key, StoreFixture.stamp(5))
+        try takeIn(try page(source))
+        #expect(target.held(key)?.stamp == StoreFixture.stamp(5))
+    }
+
+    /// The former owner's clock is ahead. Its report carries that clock, so the new owner's stamps are still higher.
+    @Test func newOwnerMergesFormerOwnersClockBeforeFirstStamp() {
+        var former = HybridLogicalClock(), next = HybridLogicalClock()
+        let wall = StoreFixture.milliseconds
+        let before = Stamp(clock: former.mint(above: 0, wallMilliseconds: wall + 400), origin: 2)
+        _ = next.merge(former.reading(wallMilliseconds: wall + 400), wallMilliseconds: wall, offsetMillisecondsMax: 10_000)
+        let after = Stamp(clock: next.mint(above: 0, wallMilliseconds: wall + 1), origin: 1)
+        target.apply(key, after)
+        #expect(target.apply(key, before) == .superseded)
+    }
+
+    @Test func batchDoesNotUndoRemoveAll() throws {
+        source.apply(key, StoreFixture.stamp(5))
+        let page = try page(source)
+        target.store.raiseClearWatermark(target.cache, to: StoreFixture.stamp(9))
+        try takeIn(page)
+        #expect(target.read(key) == nil)
+    }
+}

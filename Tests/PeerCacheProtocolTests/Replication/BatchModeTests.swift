@@ -1,0 +1,215 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import Testing
+import PeerCacheTestTraits
+
+/// Tests how a transfer batch is combined with the local entries.
+@Suite(.parallel) struct BatchModeTests {
+    private let (source, target): (StoreFixture, StoreFixture)
+    private let key: TestKey
+
+    init() throws {
+        (source, target) = (try StoreFixture(), try StoreFixture())
+        key = source.key("k")
+    }
+
+    private func stamp(_ milliseconds: Int) -> Stamp { StoreFixture.stamp(milliseconds) }
+
+    /// Returns a key in the bucket of `key`. Batches list keys with higher numbers later.
+    private func neighbour(_ number: UInt8) -> TestKey {
+        TestKey("\(number)", hash: (key.id.hash >> 47) << 47 | UInt64(number) << 32, cache: key.id.cache)
+    }
+
+    /// - Parameters:
+    ///   - now: The target's time.
+    ///   - fetch: Runs when the driver would fetch the deferred values.
+    private func transfer(
+        _ mode: BatchMode, isReloadable: Bool = false, now: Tick = StoreFixture.now, meanwhile: () -> Void = {}, fetch: () -> Void = {}
+    ) throws {
+        let request = PullRequest(slots: [source.slot], bucket: 0), caches = [(index: target.cache, copies: 2)]
+        if mode.isReplacement { target.store.apply(.beginReplacement, to: target.slot, caches: caches) }
+        let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { _ in [0] })
+        meanwhile()
+        let context = BatchContext(
+            cache: { [cache = target.cache] _ in cache }, holds: { _, _ in true },
+            hash: { _, bytes in (UInt8(String(decoding: bytes, as: UTF8.self)).map(neighbour) ?? key).id.hash }, accepts: { _ in true },
+            now: now)
+        let result = try page.withUnsafeBytes {
+            try target.store.apply(batch: $0, request: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
+        }
+        fetch()
+        for floor in result.watermarks { target.store.raiseFloor(floor) }
+        target.store.apply(.endReplacement, to: target.slot, caches: caches)
+    }
+
+    @Test func replacementIgnoresWatermarkRaisedByOtherEntries() throws {
+        source.apply(key, stamp(5))
+        target.store.raiseWatermark(of: key.id.bucket, to: stamp(50))
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        #expect(target.held(key)?.stamp == stamp(5))
+    }
+
+    @Test(arguments: [1, 100] as [UInt8]) func entriesThatExpireInTransitRejectNoOthers(count: UInt8) throws {
+        for number in 0..<count { source.apply(neighbour(number), stamp(20), ttl: .seconds(1)) }
+        source.apply(neighbour(count), stamp(5))
+        try transfer(.replace(keepingSince: stamp(100).clock), now: StoreFixture.now.later(by: 100))
+        #expect(target.held(neighbour(0)) == nil && target.held(neighbour(count))?.stamp == stamp(5))
+    }
+
+    @Test func entryThatIsDroppedDuringReplacementRejectsNoOthers() throws {
+        source.apply(neighbour(1), stamp(5))
+        try transfer(.replace(keepingSince: stamp(100).clock)) {
+            target.apply(neighbour(2), stamp(101))
+            _ = target.drop(neighbour(2))
+        }
+        #expect(target.held(neighbour(1))?.stamp == stamp(5))
+    }
+
+    @Test func manyDropsDuringReplacementStillRejectTheirOlderEntries() throws {
+        let keys = (0..<100).map(neighbour)
+        for key in keys { source.apply(key, stamp(5)) }
+        try transfer(.replace(keepingSince: stamp(100).clock)) {
+            for (index, key) in keys.enumerated() {
+                target.apply(key, stamp(101 + index))
+                _ = target.drop(key)
+            }
+        }
+        #expect(keys.allSatisfy { target.held($0) == nil })
+    }
+
+    @Test func tombstoneStaysWhileDeferredValuesAreFetched() throws {
+        target.applyTombstone(key, stamp(5))
+        source.apply(neighbour(1), stamp(2), bytes: 20_000)
+        source.store.raiseWatermark(of: key.id.bucket, to: stamp(20))
+        try transfer(.replace(keepingSince: stamp(100).clock), fetch: { target.apply(key, stamp(3)) })
+        #expect(target.held(key) == nil)
+    }
+
+    @Test(arguments: [false, true]) func divergedPeerSkipsVersionedEntryOnlyAfterAnInvalidation(isInvalidated: Bool) throws {
+        for fixture in [source, target] { fixture.store.setVersioned(fixture.cache) }
+        source.apply(key, stamp(5))
+        if isInvalidated { target.applyTombstone(key, stamp(20)) } else { target.store.raiseWatermark(of: key.id.bucket, to: stamp(20)) }
+        // A later step of the same takeover may offer the entry again.
+        try transfer(.replaceDiverged(since: stamp(10).clock), fetch: { if isInvalidated { target.apply(key, stamp(5)) } })
+        #expect((target.held(key) == nil) == isInvalidated)
+    }
+
+    @Test func removalFromBeforeTheOtherGroupsOriginCarriesOver() throws {
+        target.apply(key, stamp(5))
+        source.applyTombstone(key, stamp(30))
+        try transfer(.mergeDiverged(since: stamp(100).clock))
+        #expect(target.held(key)?.isTombstone == true)
+    }
+
+    @Test func mergeOfRemovalsTakesNoValues() throws {
+        source.apply(key, stamp(20))
+        try transfer(.mergeRemovals, isReloadable: true)
+        #expect(target.held(key) == nil)
+        target.apply(key, stamp(5))
+        source.applyTombstone(key, stamp(30))
+        try transfer(.mergeRemovals)
+        #expect(target.held(key)?.isTombstone == true)
+    }
+
+    @Test func replacementDiscardsEntryThatSourceLacks() throws {
+        target.apply(key, stamp(5))
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        #expect(target.held(key) == nil)
+    }
+
+    /// The source has dropped a newer value, for example because it expired. Keeping the tombstone would admit writes between the two
+    /// stamps.
+    @Test func replacementDiscardsTombstoneBelowSourcesWatermark() throws {
+        target.applyTombstone(key, stamp(5))
+        source.apply(key, stamp(20))
+        _ = source.drop(key)
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        target.apply(key, stamp(10))
+        #expect(target.held(key) == nil)
+    }
+
+    @Test func replacementKeepsTombstoneAboveSourcesWatermark() throws {
+        target.applyTombstone(key, stamp(30))
+        source.apply(key, stamp(20))
+        _ = source.drop(key)
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        #expect(target.held(key)?.stamp == stamp(30))
+    }
+
+    @Test func replacementKeepsTombstoneWithSourceVersion() throws {
+        target.store.setVersioned(target.cache)
+        let now = StoreFixture.now
+        _ = target.store.applyTombstone(key.id, key.bytes, version: 7, stamp: stamp(5), keep: Tick(now.value &+ 1000), now: now)
+        source.apply(key, stamp(20))
+        _ = source.drop(key)
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        #expect(target.held(key)?.stamp == stamp(5))
+    }
+
+    @Test(arguments: [false, true]) func writeDuringReplacementWins(isEvicted: Bool) throws {
+        source.apply(key, stamp(5))
+        try transfer(.replace(keepingSince: stamp(100).clock)) {
+            target.apply(key, stamp(101))
+            if isEvicted { _ = target.drop(key) }
+        }
+        #expect(target.held(key)?.stamp == (isEvicted ? nil : stamp(101)))
+    }
+
+    @Test func mergeTakesOnlyWritesOfLastTerm() throws {
+        source.apply(key, stamp(5))
+        try transfer(.merge(since: stamp(10).clock))
+        #expect(target.held(key) == nil)
+        source.apply(key, stamp(15))
+        try transfer(.merge(since: stamp(10).clock))
+        #expect(target.held(key)?.stamp == stamp(15))
+    }
+
+    /// Runs a merge of two groups in one of its two directions, and returns the resulting entry.
+    private func mergeGroups(
+        establishedIsLocal: Bool, isReloadable: Bool = false, _ write: (_ established: StoreFixture, _ diverged: StoreFixture) -> Void
+    ) throws -> EntryInfo? {
+        let since = stamp(10).clock
+        if establishedIsLocal { write(target, source) } else { write(source, target) }
+        try transfer(establishedIsLocal ? .mergeDiverged(since: since) : .replaceDiverged(since: since), isReloadable: isReloadable)
+        return target.held(key)
+    }
+
+    @Test(arguments: [false, true], [false, true])
+    func divergedValueNeverReplacesEstablishedOne(establishedIsLocal: Bool, isReloadable: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal, isReloadable: isReloadable) { established, diverged in
+            established.apply(key, stamp(5))
+            diverged.apply(key, stamp(20))
+        }
+        if isReloadable { #expect(entry?.isTombstone == true) } else { #expect(entry?.stamp == stamp(5)) }
+    }
+
+    @Test(arguments: [false, true]) func earlierDivergedValueDoesNotInvalidateEstablishedOne(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal, isReloadable: true) { established, diverged in
+            diverged.apply(key, stamp(20))
+            established.apply(key, stamp(30))
+        }
+        #expect(entry?.stamp == stamp(30) && entry?.isTombstone == false)
+    }
+
+    @Test(arguments: [false, true]) func divergedRemovalCarriesOver(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            established.apply(key, stamp(5))
+            diverged.applyTombstone(key, stamp(20))
+        }
+        #expect(entry?.isTombstone == true)
+    }
+
+    @Test(arguments: [false, true]) func divergedValueDoesNotUndoEstablishedRemoval(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            established.applyTombstone(key, stamp(15))
+            diverged.apply(key, stamp(20))
+        }
+        #expect(entry?.isTombstone == true)
+    }
+
+    @Test(arguments: [false, true], [5, 20]) func onlyKeysWrittenAfterSplitCarryOver(establishedIsLocal: Bool, written: Int) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { _, diverged in diverged.apply(key, stamp(written)) }
+        #expect((entry != nil) == (written > 10))
+    }
+}

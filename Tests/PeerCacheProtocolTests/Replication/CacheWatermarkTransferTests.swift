@@ -1,0 +1,90 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import Testing
+import PeerCacheTestTraits
+
+/// Tests transfers of a slot that a peer already has for one cache and is still fetching for another. Both the source and the target must
+/// keep the two caches' watermarks separate.
+@Suite(.parallel) struct CacheWatermarkTransferTests {
+    private let (source, target): (StoreFixture, StoreFixture)
+    /// A cache with few replicas and one with many, both registered in both stores.
+    private let few = CacheIndex(0), many: CacheIndex
+    /// `key` belongs to the cache `few` and `other` to the cache `many`. They are in the same bucket.
+    private let key: TestKey
+    private let other: TestKey
+
+    init() throws {
+        (source, target) = (try StoreFixture(), try StoreFixture())
+        many = try source.store.register("many")
+        let there = try target.store.register("many")
+        #expect(there == many && source.cache == few)
+        key = source.key("k")
+        var other = Self.neighbour(of: key, "other", source)
+        other.id.cache = many
+        self.other = other
+    }
+
+    /// Returns another key in the same bucket.
+    private static func neighbour(of key: TestKey, _ name: String, _ fixture: StoreFixture) -> TestKey {
+        var number = 0
+        while true {
+            let other = fixture.key("\(name) \(number)")
+            if other.id.bucket == key.id.bucket { return other }
+            number += 1
+        }
+    }
+
+    private func raiseFloor(_ fixture: StoreFixture, to milliseconds: Int) {
+        fixture.store.raiseWatermark(of: key.id.bucket, to: StoreFixture.stamp(milliseconds)) { _ in .zero }
+    }
+
+    /// Merges the source's entries into the target, as if it were one of several sources.
+    private func takeIn(isConcerned: @escaping (CacheIndex) -> Bool = { _ in true }) throws {
+        let request = PullRequest(slots: [source.slot], bucket: 0)
+        let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { $0 == CacheIndex(0) ? [0] : [1] })
+        let context = BatchContext(
+            cache: { $0.first.map { CacheIndex(UInt16($0)) } }, holds: { _, _ in true },
+            isSourceAuthoritative: { cache, _ in isConcerned(cache) },
+            hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 }, accepts: { _ in true }, now: StoreFixture.now)
+        let result = try page.withUnsafeBytes { try target.store.merge($0, request: request, isPossiblyStale: true, context) }
+        #expect(result.refused == 0)
+    }
+
+    /// The earlier watermark comes from other caches, so it cannot cover any entry of the cache that the source is fetching.
+    @Test func earlierWatermarkDoesNotApplyToCacheThatSourceIsFetching() throws {
+        raiseFloor(source, to: 100)
+        source.store.beginTransfer(source.slot, [few])
+        target.apply(key, StoreFixture.stamp(5))
+        target.apply(other, StoreFixture.stamp(5))
+        try takeIn()
+        #expect(target.held(key) != nil && target.held(other) == nil)
+    }
+
+    /// The source is fetching two caches. A drop applies only to its own cache, even if the older value reaches the target later.
+    @Test(arguments: [true, false]) func dropWhileSourceIsFetchingRejectsOlderEntriesOfThatCache(isOldThere: Bool) throws {
+        source.store.beginTransfer(source.slot, [few, many])
+        target.store.beginTransfer(target.slot, [few, many])
+        source.apply(key, StoreFixture.stamp(10))
+        #expect(source.drop(key))
+        if isOldThere { target.apply(key, StoreFixture.stamp(5)) }
+        target.apply(other, StoreFixture.stamp(5))
+        try takeIn()
+        #expect(target.held(key) == nil && target.held(other) != nil)
+        #expect(target.apply(key, StoreFixture.stamp(5)) == .discarded)
+        #expect(target.guardStamp(other) == StoreFixture.stamp(5))
+    }
+
+    /// The source replicates the slot for only one of the two caches.
+    @Test func entriesAreKeptIfSourceIsNotAuthoritativeForTheirCache() throws {
+        target.store.beginTransfer(target.slot, [few, many])
+        raiseFloor(source, to: 100)
+        target.apply(key, StoreFixture.stamp(5))
+        target.apply(other, StoreFixture.stamp(5))
+        try takeIn { [many] in $0 == many }
+        #expect(target.held(key) != nil && target.held(other) == nil)
+        // Entries of that cache from another source are still accepted.
+        let late = Self.neighbour(of: key, "late", source)
+        #expect(target.apply(late, StoreFixture.stamp(5)) == .stored)
+    }
+}

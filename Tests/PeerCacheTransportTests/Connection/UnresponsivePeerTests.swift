@@ -1,0 +1,99 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+import WireSamples
+import PeerCacheTestTraits
+
+/// Checks that a connection distinguishes an unresponsive peer from one that is only slow.
+@Suite(.realTime, .timeLimit(.minutes(2))) struct UnresponsivePeerTests {
+    private let id = PeerID(high: 0xF0, low: 3)
+
+    private func call(
+        _ connection: PeerConnection, leavesSilent: Bool = true, silenceLimit: Int64? = nil
+    ) async -> Result<ResponseStatus, PeerCallError> {
+        await connection.call(deadlineNanoseconds: .max, failsFastIfUnresponsive: leavesSilent, silenceLimit: silenceLimit) { id, frames in
+            var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+            request.id = id
+            frames.append(request)
+        }.map(\.status)
+    }
+
+    private func answers(to requests: [UInt64]) -> [UInt8] {
+        var frames = OutboundFrames()
+        for id in requests { frames.append(WireResponse(id: id, status: .ok)) }
+        return Array(frames.take(hlc: 0).readableBytesView)
+    }
+
+    @Test func callsFailFastUntilUnresponsivePeerRecovers() async throws {
+        try await TransportBench.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
+            let (peer, connection) = try await bench.peer(id)
+            #expect(await call(connection) == .failure(.timedOut))
+            // If they did not fail immediately, each of these calls would take a second.
+            let began = ContinuousClock.now
+            for _ in 0..<100 { #expect(await call(connection) == .failure(.timedOut)) }
+            #expect(ContinuousClock.now - began < .seconds(20))
+            #expect(connection.requestsInFlight == 0)
+
+            #expect(peer.write(answers(to: [4711])))
+            // Now that the peer has sent something, calls wait for their responses again.
+            let box = UncheckedBox(peer), answers = answers
+            async let answer = RawPeer.blocking {
+                while let messages = box.value.read() {
+                    for case .request(let request) in messages { _ = box.value.write(answers([request.id])) }
+                }
+            }
+            try await until("it is heard") { await call(connection) == .success(.ok) }
+            peer.closeBothWays()
+            try await answer
+        }
+    }
+
+    @Test func silenceLimitEndsACallBeforeThePeerCountsAsSilent() async throws {
+        try await TransportBench.run(limits: { $0.unresponsiveTimeout = .seconds(10_000) }) { bench in
+            let (peer, connection) = try await bench.peer(id)
+            #expect(await call(connection, silenceLimit: 300_000_000) == .failure(.timedOut))
+            let isSent = Lock(false)
+            let refused = await connection.call(deadlineNanoseconds: .max, silenceLimit: 100_000_000) { _, _ in
+                isSent.withLock { $0 = true }
+            }
+            #expect(refused.map(\.status) == .failure(.timedOut) && !isSent.withLock(\.self), "the probe has been unanswered for longer")
+            peer.closeBothWays()
+        }
+    }
+
+    /// A peer that responds to liveness probes may take as long as the deadline allows.
+    @Test func slowPeerThatAnswersProbesDoesNotTimeOut() async throws {
+        try await TransportBench.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
+            let (peer, connection) = try await bench.peer(id)
+            let box = UncheckedBox(peer), answers = answers
+            async let questions = RawPeer.blocking {
+                var slow: [UInt64] = [], questions = 0
+                while let messages = box.value.read() {
+                    for case .request(let request) in messages {
+                        guard request.id >> 63 == 1 else {
+                            slow.append(request.id)
+                            continue
+                        }
+                        questions += 1
+                        _ = box.value.write(answers([request.id]))
+                        if questions == 4 { _ = box.value.write(answers(slow)) }
+                    }
+                }
+                return questions
+            }
+            #expect(await call(connection) == .success(.ok))
+            peer.closeBothWays()
+            #expect(try await questions >= 4)
+        }
+    }
+
+    private func until(_ what: String, _ condition: () async -> Bool) async throws {
+        for _ in 0..<1000 {
+            if await condition() { return }
+            try await Task.sleep(for: .milliseconds(10))
+        }
+        Issue.record("\(what): never")
+    }
+}

@@ -1,0 +1,235 @@
+package import PeerCacheCore
+package import PeerCacheProtocol
+internal import PeerCacheStore
+
+/// Lets a test script the exact schedule of a strict cache. Messages are delivered and time advances only when the test says so.
+///
+/// As in ``SimulatedQuorum``, the stores, state machines, reads and writes are the library's own code.
+package struct ScriptedQuorum {
+    package enum Kind: Sendable { case seal, sealed, pull, page, query, queryResponse, apply, applied, repair }
+
+    /// Describes a message in flight, so that a test can decide whether to deliver it.
+    package struct Envelope: Sendable {
+        package var from: Int
+        package var to: Int
+        package var kind: Kind
+        /// The read or write that the message belongs to, if any.
+        package var operation: Int?
+
+        /// Whether both the sender and the receiver are in `peers`.
+        package func isAmong(_ peers: [Int]) -> Bool { peers.contains(from) && peers.contains(to) }
+    }
+
+    package enum Outcome: Hashable, Sendable { case pending, hit(Int), miss, done, unknown }
+
+    private static let placements = Result { try PlacementCache() }
+    private var quorum: SimulatedQuorum
+    /// The maximum number of messages that one call to `run` delivers.
+    private static let deliveriesMax = 10_000
+
+    /// - Parameter offsets: How far each peer's wall clock is ahead, in milliseconds. One peer is created per element.
+    package init(
+        offsets: [UInt64], keys: Int = 1, scheme: QuorumScheme = .majorityOfThree, minimumPeers: Int? = nil,
+        mutant: QuorumScenario.Mutant? = nil
+    ) throws {
+        var scenario = QuorumScenario(seed: 1, profile: .plain, mutant: mutant)
+        (scenario.scheme, scenario.peers, scenario.keys, scenario.sharesBucket) = (scheme, offsets.count, keys, true)
+        (scenario.skew, scenario.minimumPeers) = (0, minimumPeers)
+        quorum = try SimulatedQuorum(scenario, Self.placements.get(), isScripted: true)
+        for (index, offset) in offsets.enumerated() { quorum.peers[index].offset = offset }
+    }
+
+    /// Creates `count` peers with synchronized clocks.
+    package init(peers count: Int, keys: Int = 1, scheme: QuorumScheme = .majorityOfThree, mutant: QuorumScenario.Mutant? = nil) throws {
+        try self.init(offsets: Array(repeating: 0, count: count), keys: keys, scheme: scheme, mutant: mutant)
+    }
+
+    // MARK: Members
+
+    /// Creates a new member table and delivers it immediately to `peers`, or by default to all of its members.
+    /// - Returns: The table's version, which can be passed to `learn` for the other peers.
+    @discardableResult package mutating func table(_ members: [Int], knownTo peers: [Int]? = nil) -> Int {
+        let version = quorum.addTable(members)
+        for peer in peers ?? members { learn(version, peer) }
+        return version
+    }
+
+    package mutating func learn(_ version: Int, _ peer: Int) { quorum.learn(peer, version) }
+
+    package mutating func crash(_ peer: Int) { quorum.crash(peer) }
+
+    /// Adds a process with a new ID and an empty store.
+    package mutating func addPeer() throws -> Int { try quorum.addPeer() }
+
+    /// Delivers messages and advances time so that `peers` can establish who votes.
+    /// - Parameter mute: Peers that respond to seals, but whose own seals are not delivered.
+    package mutating func settle(_ peers: [Int], mute: [Int] = []) {
+        for _ in 0..<20 {
+            run { $0.operation == nil && $0.isAmong(peers) && !($0.kind == .seal && mute.contains($0.from)) }
+            advance(50, peers)
+        }
+    }
+
+    /// Returns the peers in the slot's order of preference. The slot's voters are the first peers in this order that are members.
+    package static func order(of count: Int) throws -> [Int] {
+        let quorum = try ScriptedQuorum(peers: count).quorum
+        var order: [Int] = []
+        while order.count < count {  // A placement ranks only a limited number of peers.
+            let placement = quorum.placements.placement(of: (0..<count).filter { !order.contains($0) }, digest: 1)
+            let next = placement.peers(of: quorum.keys[0].id.slot, copies: count)
+            if next.isEmpty { break }
+            order += next.compactMap { id in quorum.peers.firstIndex { $0.id == id } }
+        }
+        return order
+    }
+
+    package func votes(_ peer: Int) -> Bool { quorum.peers[peer].machine.voting.contains(quorum.keys[0].id.slot) }
+
+    // MARK: Time and messages
+
+    /// Advances the clock, then expires entries and runs a tick on each of `peers`.
+    package mutating func advance(_ milliseconds: Int64, _ peers: [Int] = []) {
+        quorum.now += milliseconds * 1_000_000
+        for peer in peers where quorum.peers[peer].isAlive {
+            _ = quorum.peers[peer].store.expire(now: quorum.tick(peer), entriesMax: 100)
+            quorum.step(peer, .tick)
+        }
+    }
+
+    package mutating func setOffset(_ milliseconds: UInt64, of peer: Int) { quorum.peers[peer].offset = milliseconds }
+
+    /// Delivers all messages that match `mayArrive` in order, including those sent in response. The others stay in flight.
+    package mutating func run(_ mayArrive: (Envelope) -> Bool = { _ in true }) {
+        for _ in 0..<Self.deliveriesMax {
+            guard let position = quorum.inFlight.firstIndex(where: { mayArrive(Envelope($0)) }) else { return }
+            let next = quorum.inFlight.remove(at: position)
+            quorum.now += 1_000
+            quorum.deliver(next.message, from: next.from, to: next.to)
+        }
+        quorum.problem = "the peers did not stop sending messages"
+    }
+
+    /// Drops the messages in flight that match `isLost`.
+    package mutating func lose(_ isLost: (Envelope) -> Bool = { _ in true }) {
+        let lost = quorum.inFlight.filter { isLost(Envelope($0)) }
+        quorum.inFlight.removeAll { isLost(Envelope($0)) }
+        for message in lost { quorum.handleLostMessage(message.from, message.to, message.message) }
+    }
+
+    // MARK: Operations
+
+    /// Starts a write, or a removal if `value` is nil.
+    package mutating func beginSet(_ value: Int?, key: Int = 0, at caller: Int, ttlMilliseconds: Int? = nil) -> Int {
+        var operation = SimulatedQuorum.Operation(key: key, work: .write(value))
+        operation.content.ttlMilliseconds = ttlMilliseconds
+        return begin(operation, caller)
+    }
+
+    package mutating func beginGet(key: Int = 0, at caller: Int) -> Int { begin(.init(key: key, work: .read), caller) }
+
+    /// Starts a read that runs a loader if it misses.
+    package mutating func beginLoad(key: Int = 0, at caller: Int) -> Int { begin(.init(key: key, work: .load), caller) }
+
+    private mutating func begin(_ operation: SimulatedQuorum.Operation, _ caller: Int) -> Int {
+        quorum.now += 1_000_000
+        quorum.operations.append(operation)
+        quorum.begin(quorum.operations.count - 1, at: caller)
+        return quorum.operations.count - 1
+    }
+
+    /// Completes the operation's loader with `value`.
+    package mutating func finishLoad(_ id: Int, _ value: Int) { quorum.loaded(id, value) }
+
+    package func isLoading(_ id: Int) -> Bool { if case .loading = quorum.operations[id].progress { true } else { false } }
+
+    /// Simulates slow voters, which makes the operation query all remaining voters.
+    package mutating func queryRemainingVoters(_ id: Int) { quorum.queryRemainingVoters(id) }
+
+    /// Restarts the operation under the caller's current placement.
+    package mutating func retry(_ id: Int) { quorum.startAttempt(id) }
+
+    /// Makes the operation time out.
+    package mutating func giveUp(_ id: Int) { quorum.giveUp(id) }
+
+    /// Runs a write whose stamp query reaches only `asked` and whose value reaches only `reached`. Its other messages stay in flight.
+    @discardableResult package mutating func set(
+        _ value: Int?, key: Int = 0, at caller: Int, asking asked: [Int], reaching reached: [Int]? = nil, ttlMilliseconds: Int? = nil
+    ) -> Int {
+        let id = beginSet(value, key: key, at: caller, ttlMilliseconds: ttlMilliseconds)
+        drive(id, asking: asked, reaching: reached ?? asked)
+        return id
+    }
+
+    /// Like ``set(_:key:at:asking:reaching:ttlMilliseconds:)``, but returns the outcome of the write.
+    package mutating func write(_ value: Int?, at caller: Int, asking asked: [Int], reaching reached: [Int]? = nil) -> Outcome {
+        let id = set(value, at: caller, asking: asked, reaching: reached)
+        return outcome(id)
+    }
+
+    /// Advances an operation, delivering its queries only to `asked` and its writes only to `reached`.
+    package mutating func drive(_ id: Int, asking asked: [Int], reaching reached: [Int]) {
+        let mayArrive = { (message: Envelope) in
+            guard message.operation == id else { return false }
+            switch message.kind {
+            case .query: return asked.contains(message.to)
+            case .apply: return reached.contains(message.to)
+            default: return true
+            }
+        }
+        for _ in 0..<3 {
+            run(mayArrive)
+            queryRemainingVoters(id)
+        }
+        run(mayArrive)
+    }
+
+    /// Runs a read whose messages reach only `voters`.
+    package mutating func get(key: Int = 0, at caller: Int, from voters: [Int]) -> Outcome {
+        let id = beginGet(key: key, at: caller)
+        drive(id, asking: voters, reaching: voters)
+        lose { $0.operation == id }
+        if outcome(id) == .pending { giveUp(id) }
+        return outcome(id)
+    }
+
+    package func outcome(_ id: Int) -> Outcome {
+        let operation = quorum.operations[id]
+        if let hit = operation.hit { return .hit(hit) }
+        if operation.isDiscarded { return .miss }
+        return operation.ended.map { $0 == .max ? .unknown : .done } ?? .pending
+    }
+
+    package mutating func evict(_ peer: Int, key: Int = 0) { quorum.evict(peer, key) }
+
+    /// Makes the next write at `peer` fail for lack of room.
+    package mutating func refuse(at peer: Int) { quorum.peers[peer].rejectsNextWrite = true }
+
+    package func latestKnownStamp(_ peer: Int, key: Int = 0) -> Stamp { quorum.latestKnownStamp(peer, key) }
+
+    package func storedValue(_ peer: Int, key: Int = 0) -> Int? { quorum.known(peer, key: key, wantsValue: true).1 }
+
+    /// Describes the first failed check or linearizability violation, or is nil if there is none.
+    package var violation: String? {
+        if let problem = quorum.problem { return problem }
+        var copy = quorum
+        copy.checkHistories()
+        return copy.problem
+    }
+}
+
+extension ScriptedQuorum.Envelope {
+    init(_ held: SimulatedQuorum.InFlightMessage) {
+        (from, to) = (held.from, held.to)
+        switch held.message {
+        case .seal: kind = .seal
+        case .sealed: kind = .sealed
+        case .pull: kind = .pull
+        case .page: kind = .page
+        case .query(let attempt, _): (kind, operation) = (.query, attempt.operation)
+        case .queryResponse(let attempt, _, _): (kind, operation) = (.queryResponse, attempt.operation)
+        case .apply(let attempt, _, _): (kind, operation) = (.apply, attempt.operation)
+        case .applied(let attempt, _, _): (kind, operation) = (.applied, attempt.operation)
+        case .compare, .compared, .ship: kind = .repair
+        }
+    }
+}

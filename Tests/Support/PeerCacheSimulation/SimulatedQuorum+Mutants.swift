@@ -1,0 +1,84 @@
+import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
+
+/// Injects bugs into the voters. They run the library's unmodified `VoterMachine`, so the simulator tampers with its inputs, outputs and
+/// state.
+extension SimulatedQuorum {
+    /// The quorum scheme that the voter machines are configured with.
+    var machineScheme: QuorumScheme {
+        var scheme = scenario.scheme
+        guard scenario.mutant == .sealQuorumIsMajority else { return scheme }
+        // Never lower a quorum below the correct scheme's, because that would be a different bug.
+        let majority = scheme.copies / 2 + 1
+        (scheme.readFrom, scheme.ackedBy) = (max(scheme.readFrom, majority), max(scheme.ackedBy, majority))
+        return scheme
+    }
+
+    /// Whether a peer takes part in reads and writes of a slot.
+    mutating func votes(_ index: Int, on slot: Slot) -> Bool {
+        switch scenario.mutant {
+        case .votesAtOnce: peers[index].machine.assignedSlots.contains(slot)
+        case .placementCheckOnly: peers[index].machine.assignedSlots.contains(slot) && isPlacementAgreed(index, slot)
+        default: peers[index].machine.voting.contains(slot)
+        }
+    }
+
+    /// Whether enough voters of the new list have the same placement. If so, this peer also merges their entries.
+    private mutating func isPlacementAgreed(_ index: Int, _ slot: Slot) -> Bool {
+        let placement = peers[index].machine.placement
+        let others = placement.peers(of: slot, copies: scenario.scheme.copies).compactMap { id in
+            peers.firstIndex { $0.id == id && $0.isAlive && $0.machine.placement.digest == placement.digest }
+        }
+        guard others.count >= scenario.scheme.votersMin else { return false }
+        if peers[index].mergedUnder == placement.digest { return true }
+        peers[index].mergedUnder = placement.digest
+        let pull = PullRequest(slots: [slot], bucket: 0), context = context(index)
+        for page in others.filter({ $0 != index }).compactMap({ page($0, pull) }) {
+            _ = page.withUnsafeBytes { try? peers[index].store.merge($0, request: pull, isPossiblyStale: true, context) }
+        }
+        return true
+    }
+
+    /// Whether a peer really merges a transfer batch from `other`. If not, its machine is still told that it did.
+    mutating func mergesBatch(_ index: Int, from other: Int) -> Bool {
+        switch scenario.mutant {
+        case .votesAtOnce: return false
+        case .syncFromOne:
+            let source = peers[index].source ?? other
+            peers[index].source = source
+            return source == other
+        default: return true
+        }
+    }
+
+    /// Returns a peer's response to a seal.
+    mutating func answer(_ index: Int, _ seal: Seal) -> SealResponse? {
+        guard scenario.mutant == .openListsKept else { return peers[index].machine.answer(seal) }
+        var machine = peers[index].machine  // Answer from a copy, so that the seal is not recorded.
+        return machine.answer(seal)
+    }
+
+    /// Makes a machine record a vote that it never cast under its current placement. Called before the placement changes.
+    mutating func recordFalseVote(_ index: Int) {
+        guard scenario.mutant == .nonVotersSpeak, let slot = keys.first?.id.slot else { return }
+        let machine = peers[index].machine
+        guard machine.assignedSlots.contains(slot), !machine.voting.contains(slot) else { return }
+        let voters = machine.placement.peers(of: slot, copies: scenario.scheme.copies).sorted()
+        let known = machine.lists[slot.index]
+        var list = known[voters] ?? VoterList(voters: voters)
+        list.adoptedAt = reading(index)
+        list.closers = []
+        list.voted = (list.voted + [machine.placement.digest]).suffix(VoterList.placementsMax)
+        list.votedAt = (list.votedAt + [0]).suffix(VoterList.placementsMax)
+        peers[index].machine.lists[slot.index] = OpenLists(known.lists.filter { $0.voters != voters } + [list])
+    }
+
+    /// Erases the voter lists of a released slot. Called after each machine input.
+    mutating func forgetSuccessors(_ index: Int) {
+        guard scenario.mutant == .forgetsSuccessors, let slot = keys.first?.id.slot, !peers[index].machine.storedSlots.contains(slot) else {
+            return
+        }
+        peers[index].machine.lists[slot.index] = OpenLists()
+    }
+}
