@@ -1,5 +1,4 @@
 internal import DequeModule
-internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 
