@@ -12,7 +12,7 @@ extension ByteStore {
     }
 
     /// Makes a slot writable, in O(caches), for caches whose entries are about to be transferred. The slot's existing watermarks do not
-    /// apply to these caches until ``endTransfer(_:where:)`` or ``forget(_:where:)`` is called. See ``TransferWatermarks``.
+    /// apply to these caches until ``endTransfer(_:where:)`` or ``release(_:where:)`` is called. See ``TransferWatermarks``.
     package func beginTransfer(_ slot: Slot, _ caches: [CacheIndex]) {
         shard(ofSlot: slot.index)?.pointee.withLock { shard in
             shard.slots.adopt(slot.index)

@@ -77,7 +77,7 @@ private enum Zstandard {
     // MARK: Contexts
 
     /// The working memory of libzstd, a few hundred kilobytes for each value that is being compressed.
-    private struct Context: @unchecked Sendable {  // Only one thread uses it at a time, because `ContextPool.with` removes it from the pool.
+    private struct Context: @unchecked Sendable {  // `ContextPool.with` gives it to only one thread at a time.
         let compressing = ZSTD_createCCtx()
         let inflating = ZSTD_createDCtx()
 

@@ -2,7 +2,7 @@ internal import NIOCore
 
 /// A native implementation of a single-key script that caching libraries send. It needs no Lua interpreter and runs faster than Lua would.
 struct KnownScript: Sendable {
-    /// The script's source, normalized by ``essence(of:)``.
+    /// The script's source, normalized by ``normalizedSource(of:)``.
     private let normalizedSource: [UInt8]
     let argumentsMin: Int
     let operation: @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation

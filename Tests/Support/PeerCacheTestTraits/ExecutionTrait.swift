@@ -10,16 +10,19 @@ public struct ExecutionTrait: TestTrait, SuiteTrait, TestScoping {
 
     fileprivate let mode: Mode
 
+    /// The tests of a suite inherit its trait.
     public var isRecursive: Bool { true }
 
     private static let tests = TestScheduler()
     private static let realTimeCases = TestScheduler()
 
+    /// Returns this trait unless an inner trait overrides it.
     public func scopeProvider(for test: Test, testCase: Test.Case?) -> Self? {
         let innermost = test.traits.compactMap { $0 as? Self }.last
         return !test.isSuite && innermost?.mode == mode ? self : nil
     }
 
+    /// Waits until the scheduler admits the test, and runs each of its cases in the chosen mode.
     public func provideScope(for test: Test, testCase: Test.Case?, performing function: @Sendable @concurrent () async throws -> Void)
         async throws
     {
