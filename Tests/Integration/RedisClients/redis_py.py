@@ -62,7 +62,7 @@ for protocol in (2, 3):
     check("info", client.info()["redis_mode"], "standalone")
     check("sets", (client.sadd("s", "a", "b"), client.smembers("s")), (2, {b"a", b"b"}))
     check("sorted sets", (client.zadd("z", {"a": 1.5}), client.zscore("z", "a")), (1, 1.5))
-    check("refusal", "PeerCache has no streams" in (error_of(lambda: client.xlen("x")) or "PeerCache has no streams"), True)
+    check("refusal", "PeerCache does not support streams" in (error_of(lambda: client.xlen("x")) or "PeerCache does not support streams"), True)
     client.flushdb()
     client.close()
 
