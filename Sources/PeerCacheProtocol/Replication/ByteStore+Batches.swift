@@ -84,7 +84,7 @@ package struct TransferBatchResult {
     package var bytes = 0
     /// The newer values that were too large for the batch, and must be fetched individually.
     package var deferred: [Deferred] = []
-    /// The watermarks to raise with ``ByteStore/raiseWatermarks(_:)`` once the deferred values have arrived.
+    /// The watermarks to raise with ``ByteStore/raiseFloor(_:)`` once the deferred values have arrived.
     package var watermarks: [PendingWatermark] = []
     /// The number of items that were rejected because of a future stamp or a wrong slot.
     package var refused = 0
