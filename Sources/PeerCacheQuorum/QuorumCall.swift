@@ -310,7 +310,7 @@ struct VoterState: Sendable {
     var answer: QuorumRead.Response
     var found: FoundValue?
 
-    init(_ answer: QuorumRead.Response, found: FoundValue?) { (self.answer, self.found) = (answer, found) }
+    init(_ response: QuorumRead.Response, found: FoundValue?) { (self.answer, self.found) = (response, found) }
 
     /// Returns `nil` if the response is not a vote.
     init?(_ response: Response, _ cache: UntypedCache) {

@@ -31,10 +31,10 @@ package final class VoteTable: Votes {
     package func serve(_ request: CacheRequest) {
         let cache = request.cache, reply = request.reply, routing = cache.cluster.routing
         /// Rejects the request and returns `false`, unless this peer owns the key and either it or the caller has a loader.
-        func mayLoad(offers: Bool, known: Stamp) -> Bool {
+        func mayLoad(callerCanLoad: Bool, known: Stamp) -> Bool {
             if !routing.isOwned(request.hash) {
                 reply.send(.notOwner(placement: routing.digest))
-            } else if cache.loader == nil, !offers {
+            } else if cache.loader == nil, !callerCanLoad {
                 reply.send(.noLoader(miss: cache.missReason(request.key)))
             } else if !cache.cluster.clock.accepts(known) {
                 reply.reject(.clockSkew)
@@ -45,13 +45,13 @@ package final class VoteTable: Votes {
         }
         switch request.message.request {
         case .get(let loader, let known, _):
-            guard mayLoad(offers: loader == .caller, known: known) else { return }
+            guard mayLoad(callerCanLoad: loader == .caller, known: known) else { return }
             cache.counters.add(.served)
             let key = request.key, miss = cache.missReason(key)
             request.callers.joinLoad(key, of: cache, known: known, for: reply, callerCanLoad: loader == .caller) {
                 cache.answer(reply, with: $0, miss: miss)
             }
-        case .refresh(let stamp): if mayLoad(offers: false, known: stamp) { cache.refresh(request.key, above: stamp) }
+        case .refresh(let stamp): if mayLoad(callerCanLoad: false, known: stamp) { cache.refresh(request.key, above: stamp) }
         case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):
             if !request.respondWithStoredValue(orExpired: allowsExpired) { request.respondWithMiss() }
         case .getMany: reply.reject(.unsupported)

@@ -152,7 +152,7 @@ package final class VoterDriver: Plugin {
     }
 
     private func answer(_ seal: Seal, _ scheme: QuorumScheme) -> SealResponse? {
-        let (answer, isNew): (SealResponse?, Bool) = state.withLock { state in
+        let (response, isNew): (SealResponse?, Bool) = state.withLock { state in
             guard let position = state.voters.firstIndex(where: { $0.votes.scheme == scheme }) else {
                 return (nil, add(scheme, to: &state) != nil)
             }
@@ -160,7 +160,7 @@ package final class VoterDriver: Plugin {
         }
         // A peer votes even without caches of this scheme, because it holds their watermarks. It answers the seal's next retry.
         if isNew { cluster.tasks.start { self.requestPlacement() } }
-        return answer
+        return response
     }
 
     package func startOver(as me: PeerID) {
@@ -251,10 +251,10 @@ package final class VoterDriver: Plugin {
             let response = await cluster.call(other, message, timeout: Replicator.transferTimeout)
             if case .notOwner = response { return .placementMismatch }
             guard case .body(let body) = response else { return .none }
-            let answer = body.withUnsafeReadableBytes { bytes in
+            let decoded = body.withUnsafeReadableBytes { bytes in
                 try? PayloadDecoder.sealAnswer(bytes, clearWatermark: replicator.clear, tags: replicator.slotExchange.takeLegacyTagRemovals)
             }
-            return answer.map { .sealed($0) } ?? .none
+            return decoded.map { .sealed($0) } ?? .none
         case .pull(let pull):
             let message = Message(.pull(allowsExpired: true), body: PayloadEncoder.pull(pull))
             guard case .body(let body) = await cluster.call(other, message, timeout: Replicator.requestTimeout),

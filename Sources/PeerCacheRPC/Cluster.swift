@@ -57,10 +57,10 @@ package final class Cluster: Sendable {
 
     /// Sends a request and waits for its response.
     /// - Parameters:
-    ///   - leavesSilent: Whether to fail immediately if the peer is known to be unresponsive. Use it when another peer can answer.
+    ///   - failsIfUnresponsive: Whether to fail immediately if the peer is known to be unresponsive. Use it when another peer can answer.
     ///   - isAbandoned: Returns `true` if a large value that is still queued for sending is no longer needed.
     package func call(
-        _ other: PeerID, _ message: Message, timeout patience: RequestTimeout, failsIfUnresponsive: Bool = false,
+        _ other: PeerID, _ message: Message, timeout limit: RequestTimeout, failsIfUnresponsive: Bool = false,
         isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Response {
         counters.add(.peerRequests)
@@ -69,23 +69,22 @@ package final class Cluster: Sendable {
             counters.add(.peerErrors)
             return .unanswered(.unreachable)
         }
-        let now = ClusterClock.monotonicNanoseconds, timeout = patience.timeout(at: now)
+        let now = ClusterClock.monotonicNanoseconds, timeout = limit.timeout(at: now)
         // The remaining keys of an overdue call would otherwise each wait for an unresponsive peer.
-        let failsIfUnresponsive = failsIfUnresponsive || now >= patience.deadline
+        let failsIfUnresponsive = failsIfUnresponsive || now >= limit.deadline
         let mustSend = if case .replicate = message.request { true } else { false }
         var measured = MeasuredCall(connection, began: now, cluster: name)
-        let answer = await connection.call(
+        let result = await connection.call(
             nowNanoseconds: now, deadlineNanoseconds: now &+ timeout, large: message.content?.large, mustSend: mustSend,
-            isAbandoned: isAbandoned,
-            failsFastIfUnresponsive: failsIfUnresponsive, silenceLimit: patience.silenceLimit(at: now)
+            isAbandoned: isAbandoned, failsFastIfUnresponsive: failsIfUnresponsive, silenceLimit: limit.silenceLimit(at: now)
         ) { id, frames in
             measured.encode(into: &frames) {
                 message.encode(id: id, timeoutMilliseconds: RequestTimeout.milliseconds(of: timeout), into: &$0)
             }
         }
-        measured.end(answer, callDurations)
-        if case .failure(let error) = answer, error != .cancelled { counters.add(.peerErrors) }
-        return Response(answer, to: measured.kind)
+        measured.end(result, callDurations)
+        if case .failure(let error) = result, error != .cancelled { counters.add(.peerErrors) }
+        return Response(result, to: measured.kind)
     }
 
     /// Sends a request without waiting for a response. Returns false if there is no connection or its queue is full.

@@ -69,7 +69,7 @@ package final class PeerLifecycle: Sendable {
         if isOpen.load(ordering: .acquiring) { return true }
         return switch currentPhase {
         case .running, .alone: true
-        case .stopping(_, let speaksAsOwner): speaksAsOwner
+        case .stopping(_, let hadJoined): hadJoined
         case .idle, .starting, .discovering, .stopped: false
         }
     }

@@ -29,15 +29,15 @@ package final class RegionLink: Sendable {
 
         /// Records the outcome of a request. A single failure does not mark the region as down, because only one owner may have died.
         /// - Returns: Whether the region's reachability has changed and should be logged.
-        mutating func recordOutcome(_ isAnswer: Bool, at now: Int64) -> Bool {
+        mutating func recordOutcome(_ didRespond: Bool, at now: Int64) -> Bool {
             let wasDown = isDown
-            if isAnswer {
+            if didRespond {
                 if answeredAt > 0, now - answeredAt > RegionLink.outageThreshold { lastOutage = (now - answeredAt, now) }
                 (isDown, answeredAt) = (false, now)
             } else if now - answeredAt >= RegionLink.outageThreshold {
                 (isDown, nextTryAt) = (true, now + RegionLink.pause)
             }
-            if !isAnswer, answeredAt == 0 {
+            if !didRespond, answeredAt == 0 {
                 if askedSince == 0 { askedSince = now }
                 guard !isReported, now - askedSince >= RegionLink.reportAfter else { return false }
                 isReported = true
@@ -251,17 +251,17 @@ package final class RegionLink: Sendable {
     private func tell(_ batch: Outbox.Batch, _ observer: RemoteRegion) async -> Outbox.Batch {
         let caches = caches.byIndex
         return await withTaskGroup(of: Outbox.Batch.self) { group in
-            for floor in batch.clears {
-                guard let cache = caches[floor.cache] else { continue }
-                group.addTask { await observer.clear(cache) ? .init() : .init(clears: [floor]) }
+            for clear in batch.clears {
+                guard let cache = caches[clear.cache] else { continue }
+                group.addTask { await observer.clear(cache) ? .init() : .init(clears: [clear]) }
             }
             for change in batch.changes {
                 guard let cache = caches[change.key.cache] else { continue }
                 group.addTask {
-                    let answer = await observer.invalidate(change.hashedKey, of: cache)
-                    if answer == .none { return .init(changes: [change]) }
+                    let response = await observer.invalidate(change.hashedKey, of: cache)
+                    if response == .none { return .init(changes: [change]) }
                     if cache.options.sendsValuesToRegions {
-                        _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: answer, observer) }
+                        _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: response, observer) }
                     }
                     return .init()
                 }
@@ -275,32 +275,32 @@ package final class RegionLink: Sendable {
 
     /// Sends a written value after its invalidation has been acknowledged, unless the other region has a competing write.
     private func sendValue(
-        _ change: Outbox.Change, of cache: UntypedCache, after answer: RegionResponse, _ observer: RemoteRegion
+        _ change: Outbox.Change, of cache: UntypedCache, after response: RegionResponse, _ observer: RemoteRegion
     ) async {
         let key = change.hashedKey
-        var answer = answer, reply = answer
+        var response = response, reply = response
         for _ in 0..<Self.maxValueAttempts {
             if reply.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
             let value = self.value(writtenBy: change, in: cache)
-            switch answer.next(isHeld: value != nil) {
+            switch response.next(isHeld: value != nil) {
             case .sendValue(let seen):
                 reply = await observer.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
                 if case .done = reply { return }
             case .ask(let seen): reply = await observer.invalidate(key, of: cache, seen: seen)
             case .stop: return
             }
-            if reply != .none { answer = reply }
+            if reply != .none { response = reply }
         }
     }
 
     /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
     private func ended(_ delivery: Delivery, unacknowledged undelivered: Delivery?) {
         let now = now, lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
-        let isAnswer = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
+        let didRespond = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
         let didChange = state.withLock { state in
             state.batchesInFlight -= 1
             state.keysInFlight -= delivery.keyCount
-            let didChange = state.recordOutcome(isAnswer, at: now), backlog = state.backlog(at: now)
+            let didChange = state.recordOutcome(didRespond, at: now), backlog = state.backlog(at: now)
             switch delivery {
             case .changes(let batch):
                 if case .changes(let rest)? = undelivered { state.outbox.requeue(rest) }
@@ -318,7 +318,7 @@ package final class RegionLink: Sendable {
             }
             return didChange
         }
-        log(isAnswer, didChange)
+        log(didRespond, didChange)
     }
 
     private func log(_ isReachable: Bool, _ didChange: Bool) {

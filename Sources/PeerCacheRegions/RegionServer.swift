@@ -31,7 +31,7 @@ package struct RegionServer: Plugin {
 
     /// Removes a key that was written in another region, unless the local value is identical. A missing key also gets a tombstone, so that
     /// running loads cannot store old data. If the cache replicates values, a follow-up request sends the value or asks whether it may.
-    private func invalidate(_ request: CacheRequest, keeping kept: UInt64, seen: Stamp) {
+    private func invalidate(_ request: CacheRequest, keeping valueDigest: UInt64, seen: Stamp) {
         let cache = request.cache, key = request.key, reply = request.reply
         guard crossesRegions(cache) else { return reply.send(.ok) }
         guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else {
@@ -39,7 +39,7 @@ package struct RegionServer: Plugin {
         }
         let content = Content(request.message.content), wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
-            if kept != 0, cache.storedValue(key).map(digest) == kept {
+            if valueDigest != 0, cache.storedValue(key).map(digest) == valueDigest {
                 return answer(reply, cache, key, at: cache.guardStamp(key), wasWritten)
             }
         } else {

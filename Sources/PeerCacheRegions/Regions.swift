@@ -27,8 +27,8 @@ package final class Regions: Plugin, WriteObserver {
 
     /// Called every 100 ms.
     package func tick() {
-        let isHeld = links.contains { !$0.isReachable }
-        recent.withLock { $0.tick(at: Int64(clamping: cluster.milliseconds), keepsRecords: isHeld) }
+        let hasOutage = links.contains { !$0.isReachable }
+        recent.withLock { $0.tick(at: Int64(clamping: cluster.milliseconds), keepsRecords: hasOutage) }
         for link in links { link.tick() }
     }
 
@@ -36,8 +36,8 @@ package final class Regions: Plugin, WriteObserver {
 
     /// Returns whether the key may have a local write that another region has not acknowledged yet.
     func hasUnsentWrite(of cache: UntypedCache, _ key: HashedKey) -> Bool {
-        let held = OwnedKey(key, of: cache)
-        return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.hasUnsentWrite(of: held, hash: key.hash) }
+        let ownedKey = OwnedKey(key, of: cache)
+        return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.hasUnsentWrite(of: ownedKey, hash: key.hash) }
     }
 
     /// An update of the stored value, such as a counter's, stays in its region unless values are sent to the others.

@@ -23,7 +23,7 @@ struct RemoteRegion: Sendable {
         // Use the current value's digest, because only the last of several writes matters.
         let value = cache.storedValue(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
         let message = cache.message(.invalidateFromRegion(digest: value, expected: seen), key: key.bytes, content: content)
-        let answer = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionResponse> in
+        let result = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionResponse> in
             guard case .ask(let owner) = step else { return .done(RegionResponse.none) }
             switch await cluster.call(owner, message, timeout: cluster.defaultTimeout) {
             case .invalidated(let known, let mayConflict): return .done(mayConflict ? .possibleConflict(known) : .done(known))
@@ -36,7 +36,7 @@ struct RemoteRegion: Sendable {
             default: return .done(.done(.zero))
             }
         }
-        return answer ?? RegionResponse.none
+        return result ?? RegionResponse.none
     }
 
     /// Asks all members to drop their entries in the buckets, and returns whether all acknowledged it.
@@ -73,11 +73,11 @@ struct RemoteRegion: Sendable {
     private static let roundsMax = 5
 
     /// Calls `ask` with the placement's digest until it succeeds without a placement change, for a limited number of rounds.
-    private func untilMembersAgree(_ ask: (UInt64) async -> Bool) async -> Bool {
+    private func untilMembersAgree(_ send: (UInt64) async -> Bool) async -> Bool {
         for _ in 0..<Self.roundsMax {
             let routing = cluster.routing
             if routing.placement.isEmpty { return false }
-            if await ask(routing.digest), cluster.routing.digest == routing.digest { return true }
+            if await send(routing.digest), cluster.routing.digest == routing.digest { return true }
             _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: ClusterClock.monotonicNanoseconds &+ 100_000_000)
         }
         return false

@@ -45,8 +45,8 @@ package final class CacheTier: BackingStore {
     /// write or removal wins, and because its original stamp may be below the eviction watermark.
     package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough {
         let cache = owner.cache
-        guard let answer = await tier.read(key, of: cache, names) else { return .unknown }
-        guard case .record(let record) = answer, case .value(let value, let end, let types, _) = record.content else {
+        guard let result = await tier.read(key, of: cache, names) else { return .unknown }
+        guard case .record(let record) = result, case .value(let value, let end, let types, _) = record.content else {
             cache.counters.add(.tierMisses)
             return .miss
         }
@@ -79,9 +79,9 @@ extension Tier {
     package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
-        let held = OwnedKey(key, of: cache)
-        let expected = state.withLock { state -> (name: String, floor: TierWatermark?)? in
-            state.link.isUp && !state.outbox.covers(held) ? (name: state.datasetID, floor: state.watermarks[cache.index]) : nil
+        let ownedKey = OwnedKey(key, of: cache)
+        let expected = state.withLock { state -> (name: String, watermark: TierWatermark?)? in
+            state.link.isUp && !state.outbox.covers(ownedKey) ? (name: state.datasetID, watermark: state.watermarks[cache.index]) : nil
         }
         guard let expected else { return nil }
         let keys = [names.entry(key.bytes), names.watermarkKey]
@@ -92,8 +92,8 @@ extension Tier {
         }
         let storedWatermark = TierWatermark(values[1], in: expected.name)
         // The watermark was evicted or changed, for example because other peers found an older dataset. Check it at the next tick.
-        if storedWatermark == nil || storedWatermark != expected.floor { state.withLock { $0.nextWatermarkCheck = .min } }
-        guard let watermark = storedWatermark ?? (values[1] == nil ? expected.floor : nil) else { return nil }
+        if storedWatermark == nil || storedWatermark != expected.watermark { state.withLock { $0.nextWatermarkCheck = .min } }
+        guard let watermark = storedWatermark ?? (values[1] == nil ? expected.watermark : nil) else { return nil }
         guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }
         if case .value(_, _, _, let state) = record.content, state != TierRecord.fingerprint(watermark.datasetID) { return .miss }
         return .record(record)

@@ -85,13 +85,13 @@ package final class RedisTierStore: TierBackend {
                 Array("EVALSHA".utf8), connections.script, [UInt8(ascii: "1")], entry.key, entry.value, Array("\(ttlMilliseconds)".utf8))
         }
         var hasRoom = true
-        let answers = try await connections.writes.send(commands).map { reply in
-            guard case .integer(let answer) = reply else { throw Self.problem(reply) }
-            if answer == 2 { hasRoom = false }
-            return answer != 0
+        let results = try await connections.writes.send(commands).map { reply in
+            guard case .integer(let code) = reply else { throw Self.problem(reply) }
+            if code == 2 { hasRoom = false }
+            return code != 0
         }
         if !hasRoom { warnOfFullServer() }
-        return answers
+        return results
     }
 
     // MARK: Connecting

@@ -8,16 +8,16 @@ extension Tier {
     /// Resends the recent entries of slots that this peer has taken over, because their previous owner may have died before sending them.
     func resendAfterTakeover() {
         let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
-        let (former, outage) = state.withLock { state in
+        let (old, outage) = state.withLock { state in
             defer { state.routing = routing }
             return (state.routing, state.link.outage(at: now))
         }
-        guard let former, former.digest != routing.digest, !former.placement.isEmpty, routing.myIndex != nil else { return }
+        guard let old, old.digest != routing.digest, !old.placement.isEmpty, routing.myIndex != nil else { return }
         // Go back to the start of the last outage that this peer saw, plus ten seconds for writes that were still in flight.
         let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds
         let since = clock > age ? clock - age : 0
         _ = tasks.start {
-            for slot in Slot.all where routing.placement.owner(of: slot) == routing.me && former.placement.owner(of: slot) != former.me {
+            for slot in Slot.all where routing.placement.owner(of: slot) == routing.me && old.placement.owner(of: slot) != old.me {
                 self.enqueueEntries(slot, since: since)
             }
             self.flush()

@@ -37,32 +37,32 @@ extension Tier {
         let keys = caches.compactMap { part(of: $0)?.names.watermarkKey }
         guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
-            let there = TierWatermark(value, in: name), now = cluster.mint(above: .zero)
+            let stored = TierWatermark(value, in: name), now = cluster.mint(above: .zero)
             // The clock may have moved backwards since the cache was registered.
             let since = min(part(of: cache)?.registeredAt ?? now, now)
-            let isOther = state.withLock { state in
+            let isOtherDataset = state.withLock { state in
                 guard state.datasetID == name else { return false }
                 let known = state.watermarks[cache.index]
-                if let there, there.stamp >= known?.stamp ?? .zero {
-                    state.watermarks[cache.index] = there
+                if let stored, stored.stamp >= known?.stamp ?? .zero {
+                    state.watermarks[cache.index] = stored
                     return false
                 }
-                let former = value.flatMap(TierRecord.init)
-                if known != nil, there == nil, former != nil {
+                let record = value.flatMap(TierRecord.init)
+                if known != nil, stored == nil, record != nil {
                     state.watermarks[cache.index] = nil
                     return true
                 }
                 // Entries of another dataset are invalid anyway. If there is no watermark at all, the store may have evicted one that
                 // recorded a `removeAll` from before this peer registered the cache. Only entries written since then are trusted.
-                let floor =
+                let watermark =
                     known
-                    ?? TierWatermark(stamp: former?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since), datasetID: name)
-                state.watermarks[cache.index] = floor
-                state.outbox.clear(cache.index, upTo: floor.stamp, keepsChanges: true)
+                    ?? TierWatermark(stamp: record?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since), datasetID: name)
+                state.watermarks[cache.index] = watermark
+                state.outbox.clear(cache.index, upTo: watermark.stamp, keepsChanges: true)
                 return false
             }
             // The watermark belongs to a different dataset, so reconnect to read the dataset ID again.
-            if isOther { return markFailed("other peers found a different dataset in the store") }
+            if isOtherDataset { return markFailed("other peers found a different dataset in the store") }
         }
     }
 
@@ -82,7 +82,7 @@ extension Tier {
 
     private func flushAll() async {
         while true {
-            let (batch, floors) = state.withLock { state in
+            let (batch, watermarks) = state.withLock { state in
                 let batch = state.link.isUp ? state.outbox.nextBatch() : .init()
                 if batch.isEmpty { state.isFlushing = false }
                 for pendingClear in batch.clears {
@@ -93,7 +93,7 @@ extension Tier {
                 return (batch, state.watermarks)
             }
             guard !batch.isEmpty else { return }
-            guard await flush(batch, floors) else {
+            guard await flush(batch, watermarks) else {
                 // The next tick tries again.
                 return state.withLock { state in
                     state.outbox.requeue(batch)
@@ -104,21 +104,23 @@ extension Tier {
         }
     }
 
-    private func flush(_ batch: Outbox.Batch, _ floors: [CacheIndex: TierWatermark]) async -> Bool {
+    private func flush(_ batch: Outbox.Batch, _ watermarks: [CacheIndex: TierWatermark]) async -> Bool {
         let caches = caches.byIndex
         // A newly registered cache has no watermark yet. The batch is retried once it has one.
-        guard batch.changes.allSatisfy({ floors[$0.key.cache] != nil || part(of: caches[$0.key.cache]) == nil }) else {
+        guard batch.changes.allSatisfy({ watermarks[$0.key.cache] != nil || part(of: caches[$0.key.cache]) == nil }) else {
             ensureWatermarks()
             return false
         }
         var entries: [TierWrite] = [], byteCount = 0
-        for floor in batch.clears {
-            guard let tier = part(of: caches[floor.cache]), let state = floors[floor.cache]?.datasetID else { continue }
-            entries.append((key: tier.names.watermarkKey, value: TierRecord(floor.stamp, .watermark(state: state)).bytes, lifetime: nil))
+        for clear in batch.clears {
+            guard let tier = part(of: caches[clear.cache]), let state = watermarks[clear.cache]?.datasetID else { continue }
+            entries.append((key: tier.names.watermarkKey, value: TierRecord(clear.stamp, .watermark(state: state)).bytes, lifetime: nil))
         }
         for change in batch.changes {
-            guard let cache = caches[change.key.cache], let tier = part(of: cache), let floor = floors[change.key.cache] else { continue }
-            let entry = entry(change, cache, tier.names, state: TierRecord.fingerprint(floor.datasetID))
+            guard let cache = caches[change.key.cache], let tier = part(of: cache), let watermark = watermarks[change.key.cache] else {
+                continue
+            }
+            let entry = entry(change, cache, tier.names, state: TierRecord.fingerprint(watermark.datasetID))
             if byteCount + entry.value.count > Self.bytesMax, !entries.isEmpty {
                 guard await write(entries) else { return false }
                 (entries, byteCount) = ([], 0)
@@ -146,12 +148,12 @@ extension Tier {
 
     private func write(_ entries: [TierWrite]) async -> Bool {
         let byteCount = entries.reduce(0) { $0 + $1.value.count }
-        guard let answers = await call(sending: byteCount, { try await $0.write(entries) }) else { return false }
-        guard answers.count == entries.count else {
-            markFailed("the store's write(_:) returned \(answers.count) results for \(entries.count) entries")
+        guard let results = await call(sending: byteCount, { try await $0.write(entries) }) else { return false }
+        guard results.count == entries.count else {
+            markFailed("the store's write(_:) returned \(results.count) results for \(entries.count) entries")
             return false
         }
-        let refused = zip(entries, answers).filter { !$0.1 }.map(\.0)
+        let refused = zip(entries, results).filter { !$0.1 }.map(\.0)
         if refused.isEmpty { return true }
         return await overwriteFutureStamps(refused)
     }

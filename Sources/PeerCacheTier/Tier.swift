@@ -83,21 +83,21 @@ package final class Tier: Plugin {
     package func call<Output: Sendable>(
         sending byteCount: Int = 0, _ body: @escaping @Sendable (any TierBackend) async throws -> Output
     ) async -> Output? {
-        let allowance = timeout + Int64(byteCount) * 1_000_000_000 / Self.bytesPerSecondMin
+        let timeLimit = timeout + Int64(byteCount) * 1_000_000_000 / Self.bytesPerSecondMin
         return await withCheckedContinuation { (continuation: CheckedContinuation<Output?, Never>) in
-            let answer = OnceContinuation(continuation)
+            let waiter = OnceContinuation(continuation)
             let id: UInt64? = state.withLock { state in
                 guard state.link.isUp, !state.isStopped else { return nil }
                 state.lastCall += 1
-                state.calls[state.lastCall] = Call(end: ClusterClock.monotonicNanoseconds + allowance, fail: { answer.give(nil) })
+                state.calls[state.lastCall] = Call(end: ClusterClock.monotonicNanoseconds + timeLimit, fail: { waiter.give(nil) })
                 return state.lastCall
             }
-            guard let id else { return answer.give(nil) }
+            guard let id else { return waiter.give(nil) }
             let task = tasks.start { [self] in
                 do {
                     let output = try await body(store)
                     state.withLock { _ = $0.calls.removeValue(forKey: id) }
-                    answer.give(output)
+                    waiter.give(output)
                 } catch {
                     // Ignore the error if an earlier failure has already aborted this call.
                     failed("\(error)") { $0.calls[id] != nil }
@@ -105,7 +105,7 @@ package final class Tier: Plugin {
             }
             guard let task else {
                 state.withLock { _ = $0.calls.removeValue(forKey: id) }
-                return answer.give(nil)
+                return waiter.give(nil)
             }
             state.withLock { $0.calls[id]?.task = task }
         }

@@ -95,9 +95,9 @@ struct TierWatermark: Sendable, Hashable {
     /// Decodes the value stored under a cache's watermark key. Returns `nil` if it is missing or belongs to another dataset.
     /// - Parameter state: The current dataset ID.
     init?(_ value: [UInt8]?, in state: String) {
-        guard let record = value.flatMap(TierRecord.init), case .watermark(let former) = record.content else { return nil }
+        guard let record = value.flatMap(TierRecord.init), case .watermark(let storedID) = record.content else { return nil }
         // Peers running the previous release identify a Redis dataset by its `run_id` alone.
-        guard former == state || state.hasPrefix(former + RedisTierStore.replication) else { return nil }
-        self.init(stamp: record.stamp, datasetID: former)
+        guard storedID == state || state.hasPrefix(storedID + RedisTierStore.replication) else { return nil }
+        self.init(stamp: record.stamp, datasetID: storedID)
     }
 }

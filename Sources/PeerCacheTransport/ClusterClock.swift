@@ -103,8 +103,8 @@ package final class ClusterClock: Sendable {
 
     /// Merges the clock reading of a received frame. Returns `false` if the reading is too far ahead.
     package func merge(_ reading: UInt64) -> Bool {
-        func isHeard() -> Bool { change { $0.merge(reading, at: counted) } }
-        return isHeard() || noteSuspension() && isHeard()
+        func tryMerge() -> Bool { change { $0.merge(reading, at: counted) } }
+        return tryMerge() || noteSuspension() && tryMerge()
     }
 
     /// Adopts the cluster's time after this peer's clock lost a comparison. See ``ClusterTime/restart(at:)``.

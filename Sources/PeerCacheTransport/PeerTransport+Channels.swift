@@ -243,9 +243,9 @@ extension PeerTransport {
 
     /// Compares the peer's clock with the local one, and requests a restart if this peer has to adopt the other's time.
     func meet(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
-        let verdict = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
-        if verdict == .mustRestart { timeLossesContinuation.yield() }
-        return verdict
+        let result = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
+        if result == .mustRestart { timeLossesContinuation.yield() }
+        return result
     }
 
     /// The number of peers that share this peer's time: itself and those it heard from recently. 0 for observers, so that none follow them.

@@ -7,7 +7,7 @@ package protocol Consistency: Sendable {
     func readCached(_ key: HashedKey) async throws -> FoundValue?
     /// Returns an expired value from any replica. This is the last resort when the owner is unresponsive and the local load has failed.
     func expired(_ key: HashedKey) async -> FoundValue?
-    /// Reads many keys at once. A key whose answer is `open` has to be read separately.
+    /// Reads many keys at once. A key whose result is `unresolved` has to be read separately.
     func readMany(_ keys: KeyList) async throws -> [BatchResult]
     func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt
     /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write.

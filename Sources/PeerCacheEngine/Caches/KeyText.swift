@@ -8,15 +8,15 @@ package struct KeyText: CustomStringConvertible {
 
     package var description: String {
         if isSecret { return "(secret)" }
-        let shown = bytes.prefix(Self.bytesMax), rest = shown.count < bytes.count ? "… (\(bytes.count) bytes)" : ""
-        if let text = text(of: shown) { return "\"\(text)\"\(rest)" }
-        return "0x" + shown.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() + rest
+        let prefix = bytes.prefix(Self.bytesMax), rest = prefix.count < bytes.count ? "… (\(bytes.count) bytes)" : ""
+        if let text = text(of: prefix) { return "\"\(text)\"\(rest)" }
+        return "0x" + prefix.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() + rest
     }
 
-    private func text(of shown: ArraySlice<UInt8>) -> String? {
+    private func text(of prefix: ArraySlice<UInt8>) -> String? {
         // Truncation may have split a UTF-8 sequence, so drop up to three more bytes.
-        for trimmed in 0..<(shown.count < bytes.count ? 4 : 1) {
-            guard let text = String(validating: shown.dropLast(trimmed), as: UTF8.self) else { continue }
+        for trimmed in 0..<(prefix.count < bytes.count ? 4 : 1) {
+            guard let text = String(validating: prefix.dropLast(trimmed), as: UTF8.self) else { continue }
             return text.isPrintable ? text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() : nil
         }
         return nil

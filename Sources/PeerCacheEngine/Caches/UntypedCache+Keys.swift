@@ -23,12 +23,12 @@ extension UntypedCache {
     private func page(from cursor: Int, _ routing: Routing, _ deadline: Deadline) async throws -> (keys: [[UInt8]], next: Int?)? {
         // In strict caches no single peer knows all keys of a slot.
         let first = WireListing(next: cursor, slots: scheme == nil ? SlotSet() : SlotSet(Slot.all))
-        guard let answers = try await queryMembers(first, routing, deadline, maxUnresponsive: scheme.map { $0.copies - $0.readFrom } ?? 0)
+        guard let listings = try await queryMembers(first, routing, deadline, maxUnresponsive: scheme.map { $0.copies - $0.readFrom } ?? 0)
         else {
             return nil
         }
         var page = Page(cursor)
-        for answer in answers { page.add(answer, secret) }
+        for listing in listings { page.add(listing, secret) }
         let incomplete = page.incompleteSlots
         if !incomplete.isEmpty {
             // Some slots are being transferred, and a former replica keeps such a slot until the new one is complete. Two passes therefore
@@ -38,7 +38,7 @@ extension UntypedCache {
                 else {
                     return nil
                 }
-                for answer in more { page.add(answer, secret, counts: false) }
+                for listing in more { page.add(listing, secret, counts: false) }
             }
         }
         let next = page.next, end = next < BucketIndex.count ? next : nil
@@ -92,12 +92,12 @@ extension UntypedCache {
             for member in routing.reachableMembers {
                 group.addTask { try await self.queryMembers(member, value, routing.digest, deadline) }
             }
-            var answers: [WireListing] = [], unresponsiveCount = 0
+            var listings: [WireListing] = [], unresponsiveCount = 0
             if !cluster.isObserver {
-                if let own = listing(wanted, placement: routing.digest) { answers.append(own) } else { unresponsiveCount += 1 }
+                if let own = listing(wanted, placement: routing.digest) { listings.append(own) } else { unresponsiveCount += 1 }
             }
-            for try await answer in group { if let answer { answers.append(answer) } else { unresponsiveCount += 1 } }
-            return unresponsiveCount > maxUnresponsive || answers.isEmpty ? nil : answers
+            for try await result in group { if let result { listings.append(result) } else { unresponsiveCount += 1 } }
+            return unresponsiveCount > maxUnresponsive || listings.isEmpty ? nil : listings
         }
     }
 

@@ -306,7 +306,7 @@ extension PrimaryBackupCache {
 
     /// Reads a key from its replicas when the owner is unresponsive. Replicas return only stored values and never load.
     /// - Parameters:
-    ///   - silent: The unresponsive owner to skip, or `nil` to try the owner too.
+    ///   - unresponsive: The unresponsive owner to skip, or `nil` to try the owner too.
     ///   - orExpired: Whether to accept an expired value.
     private func readFromReplicas(
         _ key: HashedKey, _ routing: Routing, unresponsive: PeerID? = nil, orExpired: Bool = false, deadline: Deadline
@@ -364,8 +364,8 @@ extension PrimaryBackupCache {
         _ content: Content, to key: HashedKey, olderThan written: Stamp?, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<WriteReceipt> {
         if cache.replicator.lease.isCutOff(from: owner) { return notServing() }
-        let response = await cache.writes.fence.attempt(at: cluster.clock) { begun, fence in
-            let request = written.map { Request.removeOlder(than: $0) } ?? .write(begun: begun, fence: fence, keepsNear: cache.keepsNear)
+        let response = await cache.writes.fence.attempt(at: cluster.clock) { start, fence in
+            let request = written.map { Request.removeOlder(than: $0) } ?? .write(begun: start, fence: fence, keepsNear: cache.keepsNear)
             return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline))
         }
         switch response {

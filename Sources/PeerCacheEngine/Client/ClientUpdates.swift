@@ -54,14 +54,14 @@ extension PrimaryBackupCache {
     package func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
         // In tests, a primary-backup cache can simulate a strict one. It must then reject updates too, as in production.
         if cache.options.scheme != nil { throw cache.updateUnsupportedError }
-        var wantsTurn = false
+        var wantsLock = false
         return try await client.run(.update, key.hash) { step, routing, deadline -> KeyClient.Attempt<Result> in
             guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
             let attempt =
                 owner == routing.me
-                ? try await updateAsOwner(key, deadline, wantsUpdateLock: wantsTurn, decide)
-                : try await change(key, at: owner, routing, deadline, wantsUpdateLock: wantsTurn, decide)
-            if case .failed(.conflict, _) = attempt { wantsTurn = true }
+                ? try await updateAsOwner(key, deadline, wantsUpdateLock: wantsLock, decide)
+                : try await change(key, at: owner, routing, deadline, wantsUpdateLock: wantsLock, decide)
+            if case .failed(.conflict, _) = attempt { wantsLock = true }
             return attempt
         }
     }

@@ -15,9 +15,9 @@ package struct KeyList: Sendable {
         bytes.reserveCapacity(count * 32)
         hashes.reserveCapacity(count)
         ends.reserveCapacity(count)
-        var placeCount = 16
-        while placeCount < 2 * count { placeCount *= 2 }
-        table = Array(repeating: 0, count: placeCount)
+        var capacity = 16
+        while capacity < 2 * count { capacity *= 2 }
+        table = Array(repeating: 0, count: capacity)
     }
 
     @usableFromInline
@@ -36,12 +36,12 @@ package struct KeyList: Sendable {
     @discardableResult
     package mutating func insert(_ key: UnsafeRawBufferPointer) -> Int {
         let hash = secret.hash(key)
-        let place = place(hash) { index in hashes[index] == hash && bytes[self[index]].elementsEqual(key) }
-        guard table[place] == 0 else { return table[place] - 1 }
+        let position = place(hash) { index in hashes[index] == hash && bytes[self[index]].elementsEqual(key) }
+        guard table[position] == 0 else { return table[position] - 1 }
         WireKeys.append(key, to: &bytes)
         hashes.append(hash)
         ends.append(bytes.count)
-        table[place] = count
+        table[position] = count
         guard 2 * count > table.count else { return count - 1 }
         table = Array(repeating: 0, count: 2 * table.count)
         for (index, hash) in hashes.enumerated() { table[self.place(hash) { _ in false }] = index + 1 }
@@ -50,9 +50,9 @@ package struct KeyList: Sendable {
 
     /// Returns the table position of the key for which `isKey` is true, or the empty position at which probing stopped.
     private func place(_ hash: UInt64, isKey: (Int) -> Bool) -> Int {
-        var place = Int(truncatingIfNeeded: hash) & (table.count - 1)
-        while table[place] != 0, !isKey(table[place] - 1) { place = (place + 1) & (table.count - 1) }
-        return place
+        var position = Int(truncatingIfNeeded: hash) & (table.count - 1)
+        while table[position] != 0, !isKey(table[position] - 1) { position = (position + 1) & (table.count - 1) }
+        return position
     }
 }
 

@@ -2,10 +2,10 @@ extension UntypedCache {
     /// Reads many keys at once. Keys whose result is `unresolved` must be read individually.
     package func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let fenced = indicesNeedingFence(in: keys)
-        var answers =
+        var results =
             if let nested = NestedBatchRead(self) { try await nested.readMany(keys) } else { try await consistency.readMany(keys) }
-        for index in fenced { answers[index] = .unresolved }
-        return answers
+        for index in fenced { results[index] = .unresolved }
+        return results
     }
 
     /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
@@ -16,31 +16,31 @@ extension UntypedCache {
     package func loadMany<Output: Sendable>(
         count: Int, until deadline: Int64 = .max, _ find: @escaping @Sendable (Int) async throws -> Output
     ) async throws -> [(Int, Output)] {
-        try await withThrowingTaskGroup(of: (Int, Result<Output, any Error>, took: Int64).self) { group in
-            var pace = LoadLimiter(count: count, batch: loader?.batchSize ?? 1), results: [(Int, Output)] = [], slowest: Int64 = 0
+        try await withThrowingTaskGroup(of: (Int, Result<Output, any Error>, elapsed: Int64).self) { group in
+            var limiter = LoadLimiter(count: count, batch: loader?.batchSize ?? 1), results: [(Int, Output)] = [], slowest: Int64 = 0
             results.reserveCapacity(count)
             var refusal: (any Error)?
             while true {
-                while slowest == 0 || ClusterClock.monotonicNanoseconds &+ 2 * slowest < deadline, let place = pace.start() {
+                while slowest == 0 || ClusterClock.monotonicNanoseconds &+ 2 * slowest < deadline, let index = limiter.start() {
                     group.addTask {
                         let startedAt = ClusterClock.monotonicNanoseconds, result: Result<Output, any Error>
-                        do { result = .success(try await find(place)) } catch { result = .failure(error) }
-                        return (place, result, ClusterClock.monotonicNanoseconds - startedAt)
+                        do { result = .success(try await find(index)) } catch { result = .failure(error) }
+                        return (index, result, ClusterClock.monotonicNanoseconds - startedAt)
                     }
                 }
-                guard let (place, result, elapsed) = try await group.next() else { break }
+                guard let (index, result, elapsed) = try await group.next() else { break }
                 slowest = max(slowest, elapsed)
                 switch result {
                 case .success(let found):
-                    results.append((place, found))
-                    pace.ended()
+                    results.append((index, found))
+                    limiter.ended()
                 case .failure(let error as any CodedError) where error.kind == .overloaded:
                     refusal = error
-                    pace.ended(refused: place)
+                    limiter.ended(refused: index)
                 case .failure(let error): throw error
                 }
             }
-            if pace.remainingCount > 0, let refusal { throw refusal }
+            if limiter.remainingCount > 0, let refusal { throw refusal }
             return results
         }
     }
@@ -94,28 +94,28 @@ extension PrimaryBackupCache {
     }
 
     private enum PartialResult: Sendable {
-        /// - Parameter asked: The index of the ``OwnerRequests`` that the batch belongs to.
+        /// - Parameter requestIndex: The index of the ``OwnerRequests`` that the batch belongs to.
         case answer(Response, Batch, requestIndex: Int)
         case own([(Int, FoundValue?)])
     }
 
     package func readMany(_ keys: KeyList) async throws -> [BatchResult] {
-        var answers = [BatchResult](repeating: .unresolved, count: keys.count)
+        var results = [BatchResult](repeating: .unresolved, count: keys.count)
         let tokens = cache.keepsNear ? keys.hashes.map(cache.nearToken) : nil
         var requests: [OwnerRequests] = []
-        let missing = partitionByOwner(keys, tokens, &requests, &answers)
+        let missing = partitionByOwner(keys, tokens, &requests, &results)
         if requests.count == 1, missing.isEmpty {
             while let batch = requests[0].next(keys) {
-                applyResponse(try await ask(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &answers)
+                applyResponse(try await ask(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &results)
             }
         } else if !requests.isEmpty || !missing.isEmpty {
             try await withThrowingTaskGroup(of: PartialResult.self) { group in
-                func askNext(_ requestIndex: Int, _ group: inout ThrowingTaskGroup<PartialResult, any Error>) {
+                func sendNext(_ requestIndex: Int, _ group: inout ThrowingTaskGroup<PartialResult, any Error>) {
                     guard let batch = requests[requestIndex].next(keys) else { return }
                     let owner = requests[requestIndex].owner
                     group.addTask { .answer(try await ask(batch, of: owner), batch, requestIndex: requestIndex) }
                 }
-                for requestIndex in requests.indices { askNext(requestIndex, &group) }
+                for requestIndex in requests.indices { sendNext(requestIndex, &group) }
                 if !missing.isEmpty {
                     group.addTask {
                         .own(try await cache.loadMany(count: missing.count) { try await cache.read(missing[$0].key) })
@@ -124,19 +124,19 @@ extension PrimaryBackupCache {
                 while let part = try await group.next() {
                     switch part {
                     case .answer(let response, let batch, let requestIndex):
-                        applyResponse(response, batch, &requests[requestIndex], keys, tokens, &answers)
-                        askNext(requestIndex, &group)
+                        applyResponse(response, batch, &requests[requestIndex], keys, tokens, &results)
+                        sendNext(requestIndex, &group)
                     case .own(let found):
-                        for (place, found) in found {
-                            let own = missing[place]
-                            answers[own.index] = found.map { .cacheable(BatchValue($0, own.key, tokens?[own.index])) } ?? .absent
+                        for (position, found) in found {
+                            let own = missing[position]
+                            results[own.index] = found.map { .cacheable(BatchValue($0, own.key, tokens?[own.index])) } ?? .absent
                         }
                     }
                 }
             }
         }
-        cache.hotKeys.read(keys, answers, cache.index)
-        return answers
+        cache.hotKeys.read(keys, results, cache.index)
+        return results
     }
 
     /// Groups the keys by owner, and reads those that this peer owns from the local store.
@@ -145,12 +145,12 @@ extension PrimaryBackupCache {
     ///   - requests: Receives the keys to request from each remote owner.
     /// - Returns: The locally owned keys that missed.
     private func partitionByOwner(
-        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ requests: inout [OwnerRequests], _ answers: inout [BatchResult]
+        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ requests: inout [OwnerRequests], _ results: inout [BatchResult]
     ) -> [Missing] {
         var own: [Int] = []
         // Maps an owner's index in the placement to its index in `requests`. Used only for lookups.
-        var places: [Int: Int] = [:]
-        var (lastOwner, lastPlace) = (-1, 0)
+        var positions: [Int: Int] = [:]
+        var (lastOwner, position) = (-1, 0)
         let routing = cluster.routing, placement = routing.placement, me = routing.myIndex
         for index in 0..<keys.count {
             guard keys[index].count <= WireLimits.keyBytesMax else { continue }  // The individual read will throw for this key.
@@ -158,27 +158,27 @@ extension PrimaryBackupCache {
                 own.append(index)
                 continue
             }
-            if owner != lastOwner { (lastOwner, lastPlace) = (owner, places[owner] ?? requests.count) }
-            if lastPlace == requests.count {
+            if owner != lastOwner { (lastOwner, position) = (owner, positions[owner] ?? requests.count) }
+            if position == requests.count {
                 requests.append(OwnerRequests(owner: placement.members[owner].id))
-                places[owner] = lastPlace
+                positions[owner] = position
             }
-            requests[lastPlace].indices.append(index)
+            requests[position].indices.append(index)
         }
-        return own.isEmpty ? [] : readOwnedKeys(own, keys, tokens, routing, &answers)
+        return own.isEmpty ? [] : readOwnedKeys(own, keys, tokens, routing, &results)
     }
 
     /// Reads locally owned keys from the store, and returns those that missed.
     private func readOwnedKeys(
-        _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ answers: inout [BatchResult]
+        _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ results: inout [BatchResult]
     ) -> [Missing] {
         var missing: [Missing] = []
         let owner = cache.owner, hashes = own.map { keys.hashes[$0] }
-        for (place, index) in own.enumerated() {
-            if place % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[place...].prefix(ByteStore.prefetchBatchSize)) }
+        for (offset, index) in own.enumerated() {
+            if offset % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[offset...].prefix(ByteStore.prefetchBatchSize)) }
             let key = keys.key(index)
             if case .found(let found) = owner.read(key.hash, routing, lookUp: { owner.held(key) }) {
-                answers[index] = tokens.map { .cacheable(BatchValue(found, key, $0[index])) } ?? .bytes(found.bytes)
+                results[index] = tokens.map { .cacheable(BatchValue(found, key, $0[index])) } ?? .bytes(found.bytes)
             } else {
                 missing.append(Missing(index: index, key: key))
             }
@@ -203,7 +203,7 @@ extension PrimaryBackupCache {
 
     private func applyResponse(
         _ response: Response, _ batch: Batch, _ requests: inout OwnerRequests, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
-        _ answers: inout [BatchResult]
+        _ results: inout [BatchResult]
     ) {
         guard case .values(let block, let nearNumber) = response else { return }
         let isCacheable = cache.keepsNear && cache.coherence.mayCache(nearNumber, from: requests.owner)
@@ -218,20 +218,20 @@ extension PrimaryBackupCache {
                         continue
                     }
                     misses += 1
-                    answers[index] = .absent
+                    results[index] = .absent
                     continue
                 }
                 guard let value = block.getSlice(at: block.readerIndex + range.lowerBound, length: range.count) else { continue }
                 hits += 1
                 guard isCacheable, let lifetime = item.metadata else {
-                    answers[index] = .bytes(value)
+                    results[index] = .bytes(value)
                     continue
                 }
                 // Copy the value, so that its near-cache entry does not retain the whole response buffer.
                 let copy = ByteBuffer(bytes: value.readableBytesView)
                 let found = FoundValue(
                     bytes: copy, stamp: lifetime.stamp, ttlMilliseconds: lifetime.ttlMilliseconds, source: .peer, tags: lifetime.tags)
-                answers[index] = .cacheable(BatchValue(found, keys.key(index), tokens?[index]))
+                results[index] = .cacheable(BatchValue(found, keys.key(index), tokens?[index]))
             }
         }
         cache.counters.add(.peerHits, UInt64(hits))
@@ -239,6 +239,6 @@ extension PrimaryBackupCache {
         // The owner ran out of time or space for the remaining keys. Request them in another batch, or individually if they are few.
         let remaining = batch.indices.count - hits - misses
         guard remaining > LoadLimiter.maxConcurrency, hits + misses > 0, !isUnloaded else { return }
-        requests.indices += batch.indices.filter { if case .unresolved = answers[$0] { true } else { false } }
+        requests.indices += batch.indices.filter { if case .unresolved = results[$0] { true } else { false } }
     }
 }

@@ -75,8 +75,8 @@ extension UntypedCache {
             }
             if owner == routing.me {
                 own.append(index)
-            } else if let place = shares.firstIndex(where: { $0.owner == owner }) {
-                shares[place].indices.append(index)
+            } else if let position = shares.firstIndex(where: { $0.owner == owner }) {
+                shares[position].indices.append(index)
             } else {
                 shares.append((owner, [index]))
             }
@@ -98,11 +98,11 @@ extension UntypedCache {
     /// Writes keys that this peer owns. The writes are replicated without individual acknowledgements, and then confirmed per replica.
     private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [UnwrittenPair] {
         var replicaIDs: [PeerID] = [], byteCount = 0, unwritten: [UnwrittenPair] = []
-        for (place, index) in indices.enumerated() {
+        for (position, index) in indices.enumerated() {
             if byteCount > Self.maxUnacknowledgedBytes {
                 // If a replica is slow, fall back on individual writes, which also wait for their replicas.
                 guard await waitForReplicas(replicaIDs), !Task.isCancelled else {
-                    return unwritten + indices[place...].map(UnwrittenPair.init)
+                    return unwritten + indices[position...].map(UnwrittenPair.init)
                 }
                 (replicaIDs, byteCount) = ([], 0)
             }
@@ -157,14 +157,14 @@ extension UntypedCache {
                 count += 1
             }
             let mark = pendingRemovals.sequenceNumber
-            let response = await writes.fence.attempt(at: cluster.clock) { begun, fence in
-                let request = Request.writeMany(begun: begun, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
+            let response = await writes.fence.attempt(at: cluster.clock) { start, fence in
+                let request = Request.writeMany(begun: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
                 return await cluster.call(owner, message(request, body: bytes), timeout: callTimeout)
             }
             guard case .writtenMany(let skipped, let firstStamp) = response, skipped.readableBytes == count else {
                 var unwritten = rest.map(UnwrittenPair.init)
                 if case .unanswered(let failure) = response, [.closed, .timedOut].contains(failure) {
-                    for place in 0..<count { unwritten[place].mayBeWritten = true }
+                    for position in 0..<count { unwritten[position].mayBeWritten = true }
                 }
                 return left + unwritten
             }

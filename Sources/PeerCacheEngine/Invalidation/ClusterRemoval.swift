@@ -64,8 +64,8 @@ struct ClusterRemoval: Sendable {
     /// Reads all members' clocks, and returns whether all responded. It uses at most half of the time, leaving the rest for the removal.
     private func readClocks() async -> Bool {
         let now = ClusterClock.monotonicNanoseconds, attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
-        let answered = await Self.ask(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
-        return answered.count == attempt.members.count
+        let responders = await Self.ask(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
+        return responders.count == attempt.members.count
     }
 
     private func makeAttempt(stamp: Stamp, deadline: Int64) -> Attempt {

@@ -67,12 +67,12 @@ extension UntypedCache {
 
     private func load(
         _ key: HashedKey, by loader: ErasedLoader, _ loadKey: LoadKey, replacing old: FoundValue?,
-        _ brings: @escaping @Sendable (ErasedLoader.Result?) -> Void = { _ in }
+        _ onResult: @escaping @Sendable (ErasedLoader.Result?) -> Void = { _ in }
     ) async throws -> FoundValue? {
         counters.add(.fallbackLoads)
         let depth = LoadContext.currentDepth
         let miss = localMiss(of: key, loadKey) { stamp in
-            await self.loadUnstored(key, by: loader, stamp: stamp, callerDepth: depth, replacing: old, brings)
+            await self.loadUnstored(key, by: loader, stamp: stamp, callerDepth: depth, replacing: old, onResult)
         }
         guard case .found(let found) = try result(of: await fallbackLoads.load(miss)) else { return nil }
         return found
@@ -81,18 +81,17 @@ extension UntypedCache {
     /// Calls the loader in the current task and does not store its result.
     /// - Parameters:
     ///   - callerDepth: The ``LoadContext/depth`` of the read that caused the load.
-    ///   - brings: Receives the loader's result.
+    ///   - onResult: Receives the loader's result.
     func loadUnstored(
         _ key: HashedKey, by loader: ErasedLoader, stamp: Stamp, callerDepth: Int = LoadContext.currentDepth,
-        replacing old: FoundValue? = nil,
-        _ brings: (ErasedLoader.Result?) -> Void = { _ in }
+        replacing old: FoundValue? = nil, _ onResult: (ErasedLoader.Result?) -> Void = { _ in }
     ) async -> LoadResult {
         await storeLoadResult(key, stamp, mayServeStale: mayServeStale, since: ClusterClock.monotonicNanoseconds, fill: { _ in false }) {
             let context = LoadContext(depth: callerDepth + 1)
             let result = try await context.run {
                 try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.receivesOldValue ? old : nil) }
             }
-            brings(result)
+            onResult(result)
             return result
         }
     }

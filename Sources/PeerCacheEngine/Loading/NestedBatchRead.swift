@@ -51,11 +51,11 @@ struct NestedBatchRead: Sendable {
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
         if remote.isEmpty || cache.scheme != nil { return try await cache.consistency.readMany(keys) }
         let remoteKeys = select(remote, of: keys)
-        async let remoteAnswers = readRemote(remoteKeys)
-        var answers = [BatchResult](repeating: .unresolved, count: keys.count)
-        for (index, answer) in zip(own, try await cache.consistency.readMany(select(own, of: keys))) { answers[index] = answer }
-        for (index, answer) in zip(remote, try await remoteAnswers) { answers[index] = answer }
-        return answers
+        async let remoteResults = readRemote(remoteKeys)
+        var results = [BatchResult](repeating: .unresolved, count: keys.count)
+        for (index, result) in zip(own, try await cache.consistency.readMany(select(own, of: keys))) { results[index] = result }
+        for (index, result) in zip(remote, try await remoteResults) { results[index] = result }
+        return results
     }
 
     private func select(_ indices: [Int], of keys: KeyList) -> KeyList {
@@ -68,13 +68,13 @@ struct NestedBatchRead: Sendable {
         try await race(after: delay(for: keys.hashes)) {
             try await cache.consistency.readMany(keys)
         } against: {
-            var answers = [BatchResult](repeating: .absent, count: keys.count)
+            var results = [BatchResult](repeating: .absent, count: keys.count)
             let outcomes = try await cache.loadMany(count: keys.count) { index in
                 try await cache.prepare(keys.key(index).bytes)
                 return try await readPrivately(keys.key(index), callerCanLoad: false)
             }
-            for case (let index, .found(let found?)) in outcomes { answers[index] = .cacheable(BatchValue(found, keys.key(index), nil)) }
-            return answers
+            for case (let index, .found(let found?)) in outcomes { results[index] = .cacheable(BatchValue(found, keys.key(index), nil)) }
+            return results
         }
     }
 

@@ -29,17 +29,17 @@ package final class HotKeys: Sendable {
     /// Records a read that missed the near cache. For most reads, this costs one atomic addition.
     package func read(_ key: [UInt8], _ cache: CacheIndex) {
         // Scramble the count with the golden ratio. Sampling every 64th read would always pick the same key of a repeating pattern.
-        let place = reads.storage.add(.reads, 1) &* 0x9E37_79B9_7F4A_7C15
-        if place < .max / Self.sampling { add(Key(cache: cache, bytes: key), standingFor: Double(Self.sampling)) }
+        let scrambled = reads.storage.add(.reads, 1) &* 0x9E37_79B9_7F4A_7C15
+        if scrambled < .max / Self.sampling { add(Key(cache: cache, bytes: key), standingFor: Double(Self.sampling)) }
     }
 
     /// Like ``read(_:_:)`` for each key of a batch. Unresolved keys are skipped, because they are counted when read individually.
-    package func read(_ keys: KeyList, _ answers: [BatchResult], _ cache: CacheIndex) {
+    package func read(_ keys: KeyList, _ results: [BatchResult], _ cache: CacheIndex) {
         // One multiplication is not enough here: for batches of a fixed size, the first index would visit only a few positions.
         let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* 0x9E37_79B9_7F4A_7C15
         let first = ((scrambled ^ scrambled >> 32) &* 0x9E37_79B9_7F4A_7C15) >> 58
         for index in stride(from: Int(first), to: keys.count, by: Int(Self.sampling)) {
-            if case .unresolved = answers[index] { continue }
+            if case .unresolved = results[index] { continue }
             add(Key(cache: cache, bytes: Array(keys.bytes[keys[index]])), standingFor: Double(Self.sampling))
         }
     }

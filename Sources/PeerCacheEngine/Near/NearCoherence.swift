@@ -186,9 +186,9 @@ package final class NearCoherence: Sendable {
             receiver.hasMissedInvalidation.store(false, ordering: .relaxed)
             tell(receiver, .everything)
         }
-        receivedSequences.withLock { heard in
-            for owner in heard.keys where view?.member(owner)?.status.isPresent != true && directory.connection(to: owner) == nil {
-                heard[owner] = nil
+        receivedSequences.withLock { sequences in
+            for owner in sequences.keys where view?.member(owner)?.status.isPresent != true && directory.connection(to: owner) == nil {
+                sequences[owner] = nil
             }
         }
     }

@@ -35,15 +35,15 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     /// Whether the near cache is enabled and stores encoded values, so that each reader decodes its own object.
     @usableFromInline package let storesEncodedValues: Bool
 
-    package init(_ core: UntypedCache) {
-        store = .passUnretained(core.near)
-        counters = .passUnretained(core.counters.storage)
-        secret = core.secret.address
-        cache = core.index.value
-        storesDecodedValues = core.keepsNear && !core.copiesObjects
-        storesEncodedValues = core.keepsNear && core.copiesObjects
-        sampler = .passUnretained(core.sampler)
-        let sampling = UInt64(clamping: core.options.nearSampling)
+    package init(_ untyped: UntypedCache) {
+        store = .passUnretained(untyped.near)
+        counters = .passUnretained(untyped.counters.storage)
+        secret = untyped.secret.address
+        cache = untyped.index.value
+        storesDecodedValues = untyped.keepsNear && !untyped.copiesObjects
+        storesEncodedValues = untyped.keepsNear && untyped.copiesObjects
+        sampler = .passUnretained(untyped.sampler)
+        let sampling = UInt64(clamping: untyped.options.nearSampling)
         sampleThreshold = sampling == 0 ? 0 : UInt64.max >> (UInt64.bitWidth - (sampling - 1).leadingZeroBitCount)
     }
 

@@ -11,7 +11,7 @@ extension KeyOwner {
             if index % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[index...].prefix(ByteStore.prefetchBatchSize)) }
             let key = KeyView(bytes: bytes, hash: hashes[index])
             var due: Stamp?
-            let answer = read(key.hash, routing) {
+            let outcome = read(key.hash, routing) {
                 let isStored = cache.visitStored(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
                     info, content, near in
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
@@ -27,7 +27,7 @@ extension KeyOwner {
                 }
                 return isStored ? () : nil
             }
-            switch answer {
+            switch outcome {
             case .found: if let due { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: due) }
             case .takingOver, .refused: break  // The caller will retry this key individually.
             case .needsLoad: missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))

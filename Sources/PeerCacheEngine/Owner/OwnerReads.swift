@@ -12,10 +12,10 @@ package struct KeyOwner: KeyHolder {
     func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, keepsNear: Bool) {
         let cache = cache, reply = request.reply, routing = cluster.routing
         let callerCanLoad = loader == .caller || (loader == .callerIfOwnerCannot && cache.loader == nil)
-        let answer = read(request.hash, routing, callerCanLoad: callerCanLoad) {
+        let outcome = read(request.hash, routing, callerCanLoad: callerCanLoad) {
             request.respondWithStoredValue(keepsNear: keepsNear, refreshes: true, else: .noLoader) ? () : nil
         }
-        switch answer {
+        switch outcome {
         case .refused: return reply.send(.notOwner(placement: routing.digest))
         case .takingOver:
             return readFromTakeoverSource(request.key) { [withTags = request.message.wantsTags] found in
@@ -24,9 +24,9 @@ package struct KeyOwner: KeyHolder {
             }
         case .found, .absent, .needsLoad: cache.counters.add(.served)
         }
-        if case .found = answer { return }
+        if case .found = outcome { return }
         let key = request.key, miss = cache.missReason(key)
-        if case .absent = answer { return reply.send(.noLoader(miss: miss)) }
+        if case .absent = outcome { return reply.send(.noLoader(miss: miss)) }
         request.callers.joinLoad(key, of: cache, for: reply, callerCanLoad: callerCanLoad) { result in
             switch result {
             // The backing store has no value either, but the caller may have a loader.
@@ -99,12 +99,12 @@ package struct KeyOwner: KeyHolder {
             return .value(LoadedValue(found))
         }
         guard cache.replicator.isServing(key.hash) || cache.canLoad(lease.stamp) else { return .notServing }
-        let recovery = await readThrough(key, lease)
-        if case .found(let recovered) = recovery { return .value(recovered) }
+        let tierResult = await readThrough(key, lease)
+        if case .found(let found) = tierResult { return .value(found) }
         let result = await cache.loadFromSource(key, lease: lease.stamp) {
             isLocalCopyUsable(key.hash) ? cache.storedValue(key, orExpired: true) : nil
         } fill: { content in
-            fill(content, to: key, lease, writesBehind: !(recovery.isNothing && content.isRemoval))
+            fill(content, to: key, lease, writesBehind: !(tierResult.isNothing && content.isRemoval))
         }
         if let result { return result }
         // Every caller that could load the key has gone. That does not prove that the key is absent, because another peer may have it, or

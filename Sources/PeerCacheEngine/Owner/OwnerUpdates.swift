@@ -2,15 +2,15 @@
 extension KeyOwner {
     func serveReadForUpdate(_ request: CacheRequest, isReadOnly: Bool, wantsUpdateLock: Bool) {
         let key = request.key, reply = request.reply, queues = !isReadOnly && (wantsUpdateLock || !cache.updateQueue.isIdle)
-        let answer = read(request.hash, cluster.routing) { !queues && request.respondWithStoredValue(else: .overtaken) ? () : nil }
-        switch answer {
+        let outcome = read(request.hash, cluster.routing) { !queues && request.respondWithStoredValue(else: .overtaken) ? () : nil }
+        switch outcome {
         case .takingOver:
             cache.replicator.prioritize(key.slot)
             fallthrough
         case .refused: return reply.send(cluster.notOwner)
         case .found, .absent, .needsLoad: cache.counters.add(.served)
         }
-        if case .found = answer { return }
+        if case .found = outcome { return }
         let end = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
         request.callers.start(reply) {
             let lockToken = queues ? await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0

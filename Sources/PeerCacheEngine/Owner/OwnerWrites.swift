@@ -18,7 +18,7 @@ extension KeyOwner {
 
     func serve(_ write: Write, to key: HashedKey, keepsNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
         let isRemovalOfOlder = write.olderThan != nil
-        let answer = { @Sendable [cache] (stored: Stored) -> Void in
+        let respond = { @Sendable [cache] (stored: Stored) -> Void in
             switch stored.status {
             case .notOwner: reply.send(cache.cluster.notOwner)
             case _ where isRemovalOfOlder: reply.send(.ok)  // A newer entry is just as good as the removal.
@@ -29,12 +29,12 @@ extension KeyOwner {
             }
         }
         if cache.options.ackedBy > 1, !isRemovalOfOlder {
-            callers.start(reply) { do { answer(try await self.write(write, to: key)) } catch { reply.send(.timedOut()) } }
+            callers.start(reply) { do { respond(try await self.write(write, to: key)) } catch { reply.send(.timedOut()) } }
             return
         }
         let stored = writeNow(write, to: key)
-        guard let store = cache.backingStore else { return answer(stored) }
-        store.whenWritten(OwnedKey(key, of: cache)) { answer(stored) }
+        guard let store = cache.backingStore else { return respond(stored) }
+        store.whenWritten(OwnedKey(key, of: cache)) { respond(stored) }
     }
 
     // MARK: Writes

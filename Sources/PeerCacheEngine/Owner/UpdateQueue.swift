@@ -1,6 +1,6 @@
 /// Queues the callers that compete for a key at its owner, in FIFO order. A caller holds one of two kinds of lock:
 ///
-/// * An *update lock* (`turn`) makes updates fair. Updates are computed at the caller, so the caller nearest to the owner would win every
+/// * An *update lock* makes updates fair. Updates are computed at the caller, so the caller nearest to the owner would win every
 ///   conflict. A caller that loses one requests this lock, and other updates then wait for it. Plain reads and writes ignore it.
 /// * A ``KeyLock`` belongs to a transaction. It also blocks plain writes and, unless it is read-only, reads.
 ///
@@ -115,7 +115,7 @@ package final class UpdateQueue: Sendable {
 
     func isLocked(_ key: [UInt8], by lockToken: UInt64?) -> Bool { lockToken != nil && lock(of: key)?.token == lockToken }
 
-    /// Returns whether the key is locked by a transaction whose token is not `turn`.
+    /// Returns whether the key is locked by a transaction whose token is not `updateLock`.
     func blocksWrite(of key: [UInt8], updateLock: UInt64?) -> Bool { lock(of: key).map { $0.token != updateLock } ?? false }
 
     /// Whether a transaction that may write the key has locked it.
@@ -212,7 +212,7 @@ package struct KeyLock: Sendable {
     /// How much longer than the deadline a caller waits for the response. A peer takes up to one tick to report the timeout.
     package static let replyNanoseconds: Int64 = 500_000_000
 
-    /// Identifies the transaction. Its writes carry the token in their `turn` field.
+    /// Identifies the transaction. Its writes carry the token in their `updateLock` field.
     package let token: UInt64
     package let isReadOnly: Bool
     /// The monotonic time at which the transaction stops waiting for locks.

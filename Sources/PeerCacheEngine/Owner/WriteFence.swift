@@ -21,12 +21,12 @@ final class WriteFence: Sendable {
     /// - Parameter send: Receives the times that the request has to carry.
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
         let startStamp = clock.mint(above: 0)
-        let answer = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
+        let response = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
         // The clock may have moved backwards meanwhile.
-        if case .unanswered(let failure) = answer, failure == .closed || failure == .timedOut, startStamp <= clock.reading() {
+        if case .unanswered(let failure) = response, failure == .closed || failure == .timedOut, startStamp <= clock.reading() {
             lastUnanswered.max(startStamp, ordering: .relaxed)
         }
-        return answer
+        return response
     }
 
     // MARK: At the owner

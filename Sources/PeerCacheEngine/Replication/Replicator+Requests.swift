@@ -7,8 +7,8 @@ extension Replicator {
     /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
     private static let fetchesMax = 5
 
-    package func ask(_ question: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
-        switch question {
+    package func ask(_ request: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
+        switch request {
         case .report(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots), placement, other)
         case .missed(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots, isMissed: true), placement, other)
         case .pull(let request, let since, let placement): await pull(request, since: since, placement: placement, other, call: call)

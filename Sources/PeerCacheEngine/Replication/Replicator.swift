@@ -124,9 +124,9 @@ package final class Replicator: Sendable {
             markMisses(&state)
             lease.reportChanges { calls += step($0, &state) }
             var effects: [ReplicaMachine.Effect] = []
-            let answer = state.machine.answer(to: slots, of: requester, isEmpty: store.isEmpty, into: &effects)
+            let response = state.machine.answer(to: slots, of: requester, isEmpty: store.isEmpty, into: &effects)
             apply(effects, state)
-            return answer
+            return response
         }
     }
 

@@ -20,10 +20,10 @@ package struct CacheRequest {
     ///   - keepsNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
     ///   - isSmall: Whether to treat a value that would be sent in chunks as missing.
     ///   - refreshes: Whether to refresh the value if it is due.
-    ///   - vanished: The status to send if a large value disappears, or `isStillValid` fails, before the value is copied.
+    ///   - missStatus: The status to send if a large value disappears, or `isStillValid` fails, before the value is copied.
     package func respondWithStoredValue(
         keepsNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
-        else vanished: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
+        else missStatus: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) -> Bool {
         var isAnswered = false, largeBytes = 0, due: Stamp?
         let withTags = message.wantsTags, reader = keepsNear ? reply.connection.peer : nil, now = cache.cluster.clock.tick()
@@ -42,7 +42,7 @@ package struct CacheRequest {
         guard largeBytes > 0 else { return isAnswered }
         if isSmall { return false }
         cache.respondWithLargeValue(
-            key, byteCount: largeBytes, reply, keepsNear: keepsNear, orExpired: orExpired, withTags: withTags, else: vanished,
+            key, byteCount: largeBytes, reply, keepsNear: keepsNear, orExpired: orExpired, withTags: withTags, else: missStatus,
             if: isStillValid)
         return true
     }
@@ -56,20 +56,20 @@ package struct CacheRequest {
     func deferIfLocked(then serve: @escaping @Sendable (CacheRequest) -> Void) -> Bool {
         let queue = cache.updateQueue
         guard queue.hasLocks else { return false }
-        var reads: [[UInt8]] = [], write: [UInt8]?, turn: UInt64?
+        var reads: [[UInt8]] = [], write: [UInt8]?, lockToken: UInt64?
         switch message.request {
         case .get, .refresh: reads = [key.bytes]
         case .getMany: reads = WireKeys(message.body)?.map { Array($0) } ?? []
         case .write, .removeOlder: write = key.bytes
-        case .compareAndSet(_, _, let own, _): (write, turn) = (key.bytes, own)
+        case .compareAndSet(_, _, let own, _): (write, lockToken) = (key.bytes, own)
         default: break
         }
         let locked = reads.filter(queue.blocksRead)
-        guard write.map({ queue.blocksWrite(of: $0, updateLock: turn) }) ?? !locked.isEmpty else { return false }
+        guard write.map({ queue.blocksWrite(of: $0, updateLock: lockToken) }) ?? !locked.isEmpty else { return false }
         let deferred = DeferredMessage(message)
-        callers.start(reply) { [cache, callers, write, turn] in
+        callers.start(reply) { [cache, callers, write, lockToken] in
             func resume() { deferred.withMessage { serve(CacheRequest($0, cache: cache, callers: callers)) } }
-            if let write { return await queue.write(write, updateLock: turn, resume) }
+            if let write { return await queue.write(write, updateLock: lockToken, resume) }
             for key in locked { await queue.waitToRead(key) }
             resume()
         }
@@ -81,21 +81,21 @@ extension UntypedCache {
     /// Answers with a large stored value. It is copied only when the connection has room for it, and not on the event loop.
     func respondWithLargeValue(
         _ key: HashedKey, byteCount: Int, _ reply: Reply, keepsNear: Bool, orExpired: Bool = false, withTags: Bool, miss: WireMiss? = nil,
-        else vanished: ResponseStatus, if isStillValid: @escaping @Sendable () -> Bool = { true }
+        else missStatus: ResponseStatus, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) {
         reply.connection.reserve(for: byteCount, answering: reply.id, isRetainedByQueue: false) { [self] in
-            let answer: @Sendable () -> Void = { [self] in
+            let respond: @Sendable () -> Void = { [self] in
                 defer { reply.connection.releaseReservation(room: byteCount) }
                 guard let found = storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
                     // `noLoader` is an owner's authoritative miss, but the slot may have been handed off and released meanwhile.
-                    if vanished == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }
-                    return reply.send(vanished == .absent ? .absent(known: guardStamp(key)) : .rejected(vanished))
+                    if missStatus == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }
+                    return reply.send(missStatus == .absent ? .absent(known: guardStamp(key)) : .rejected(missStatus))
                 }
                 let near = keepsNear ? share(key, found.stamp, with: reply.connection.peer) : 0
                 reply.send(
                     .value(found.withTags(if: withTags), nearNumber: near, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
             }
-            if cluster.tasks.start(answer) == nil { answer() }
+            if cluster.tasks.start(respond) == nil { respond() }
         }
     }
 

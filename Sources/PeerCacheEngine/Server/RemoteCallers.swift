@@ -113,11 +113,11 @@ package final class RemoteCallers: Sendable {
     ///   - callerCanLoad: Whether the caller can load the key itself.
     package func joinLoad(
         _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, callerCanLoad: Bool = false,
-        _ answer: @escaping SingleFlight.Waiter
+        _ completion: @escaping SingleFlight.Waiter
     ) {
         let connection = ObjectIdentifier(reply.connection), request = reply.id
         let entered = callers.withLock { $0[connection]?.enter(Load(cache: cache, waiter: 0), request) ?? nil }
-        guard let ticket = entered else { return answer(.refused) }
+        guard let ticket = entered else { return completion(.refused) }
         let waiter = cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad) { result in
             let isRegistered = self.callers.withLock { callers in
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
@@ -129,7 +129,7 @@ package final class RemoteCallers: Sendable {
             }
             // If the caller has cancelled or disconnected, pass the lease on to the next waiter.
             if !isRegistered, case .lease(let lease) = result { return cache.loads.abandon(lease.number) }
-            answer(result)
+            completion(result)
         }
         let isRegistered = callers.withLock { callers in
             guard callers[connection]?.loads[request]?[ticket] != nil else { return false }

@@ -45,14 +45,14 @@ struct MeasuredCall {
         #endif
     }
 
-    func end(_ answer: Result<PeerResponse, PeerCallError>, _ durations: StripedHistograms<CallKind>) {
+    func end(_ result: Result<PeerResponse, PeerCallError>, _ durations: StripedHistograms<CallKind>) {
         let duration = ClusterClock.monotonicNanoseconds &- began
         durations.record(CallKind(kind), nanoseconds: duration)
         connection.traffic.called(nanoseconds: duration)
         #if Tracing
         guard let span else { return }
         span.describe("\(kind)", cache: cache)
-        switch answer {
+        switch result {
         case .success(let response):
             if response.status.isFailure { span.fail("\(response.status)") }
             if kind == .get, [.ok, .absent, .load].contains(response.status) {

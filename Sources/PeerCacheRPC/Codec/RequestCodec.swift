@@ -45,13 +45,13 @@ extension Request {
             set(.fromRegion, if: scope.isFromRegion)
         }
         switch self {
-        case .get(let loader, let known, let keepsNear):
+        case .get(let loader, let known, let usesNear):
             wire.stamp = known
             set(loader == .caller ? .loads : .mayLoad, if: loader != .owner)
-            set(.near, if: keepsNear)
-        case .getMany(let keepsNear):
+            set(.near, if: usesNear)
+        case .getMany(let usesNear):
             wire.kind = .getMany
-            set(.near, if: keepsNear)
+            set(.near, if: usesNear)
         case .getFromReplica(let allowsExpired): wire.flags = allowsExpired ? [.fallback, .expired] : .fallback
         case .fetch(let allowsExpired, let onlyIfSmall):
             wire.flags = [.fallback, .transfer, .tags]
@@ -64,19 +64,19 @@ extension Request {
             set(.failed, if: outcome != .loaded && outcome != .unstored)
         case .inspect: wire.kind = .inspect
         case .listKeys(let placement): (wire.kind, wire.placement) = (.keys, placement)
-        case .write(let begun, let fence, let keepsNear):
-            (wire.kind, wire.stamp, wire.expectedStamp) = (isRemoval ? .remove : .set, begun, fence)
-            set(.near, if: keepsNear && !isRemoval)
-        case .writeMany(let begun, let fence, let ttl, let jitter, let isRemoval):
-            (wire.kind, wire.stamp, wire.expectedStamp, wire.ttl, wire.jitter) = (.setMany, begun, fence, ttl, jitter)
+        case .write(let start, let fence, let usesNear):
+            (wire.kind, wire.stamp, wire.expectedStamp) = (isRemoval ? .remove : .set, start, fence)
+            set(.near, if: usesNear && !isRemoval)
+        case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
+            (wire.kind, wire.stamp, wire.expectedStamp, wire.ttl, wire.jitter) = (.setMany, start, fence, ttl, jitter)
             set(.tombstone, if: isRemoval)
         case .removeOlder(let stamp): (wire.kind, wire.stamp) = (.removeOlder, stamp)
-        case .readForUpdate(let isReadOnly, let wantsTurn):
+        case .readForUpdate(let isReadOnly, let wantsLock):
             wire.kind = .look
             set(.readOnly, if: isReadOnly)
-            set(.updateLock, if: wantsTurn)
-        case .compareAndSet(let begun, let expected, let lockToken, let preserved):
-            (wire.kind, wire.stamp, wire.expectedStamp, wire.updateLock) = (.change, begun, expected, lockToken)
+            set(.updateLock, if: wantsLock)
+        case .compareAndSet(let start, let expected, let lockToken, let preserved):
+            (wire.kind, wire.stamp, wire.expectedStamp, wire.updateLock) = (.change, start, expected, lockToken)
             set(.keepExpiry, if: preserved.contains(.expiry))
             set(.keepTags, if: preserved.contains(.tags))
         case .releaseUpdateLock(let lockToken): (wire.kind, wire.updateLock, wire.flags) = (.change, lockToken, .updateLock)
@@ -122,7 +122,7 @@ extension Request {
     init(_ wire: WireRequest, from role: PeerRole) {
         func has(_ flag: RequestFlags) -> Bool { wire.flags.contains(flag) }
         // Observers do not receive invalidations, so they must not keep near-cache entries.
-        let keepsNear = has(.near) && role == .peer
+        let usesNear = has(.near) && role == .peer
         var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.fromRegion)) }
         var scheme: QuorumScheme? { QuorumScheme(code: wire.scheme) }
         self =
@@ -132,14 +132,14 @@ extension Request {
             case .get where has(.refresh): .refresh(above: wire.stamp)
             case .get:
                 .get(
-                    loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, keepsNear: keepsNear
+                    loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, keepsNear: usesNear
                 )
-            case .getMany: .getMany(keepsNear: keepsNear)
+            case .getMany: .getMany(keepsNear: usesNear)
             case .fill where !has(.failed): .endLease(wire.lease, replacing: wire.stamp, has(.unstored) ? .unstored : .loaded)
             case .fill: .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLarge : .abandoned)
             case .inspect: .inspect
             case .keys: .listKeys(placement: wire.placement)
-            case .set, .remove: .write(begun: wire.stamp, fence: wire.expectedStamp, keepsNear: keepsNear)
+            case .set, .remove: .write(begun: wire.stamp, fence: wire.expectedStamp, keepsNear: usesNear)
             case .setMany:
                 .writeMany(begun: wire.stamp, fence: wire.expectedStamp, ttl: wire.ttl, jitter: wire.jitter, isRemoval: has(.tombstone))
             case .removeOlder: .removeOlder(than: wire.stamp)

@@ -6,9 +6,9 @@ extension EventLoop {
     /// loop drops submitted work, so waiting on a future would hang.
     package func perform(_ work: @escaping @Sendable () -> Void) async -> Bool {
         await withCheckedContinuation { continuation in
-            execute { [answer = CompletionGuard(continuation)] in
+            execute { [completion = CompletionGuard(continuation)] in
                 work()
-                answer.give(true)
+                completion.give(true)
             }
         }
     }

@@ -238,10 +238,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
             return
         }
         guard request.chunkedBytes <= UInt64(owner.limits.valueBytesMax) else { return reject(request.id, .valueTooLarge, connection) }
-        let begun = assembly.begin(
+        let isAccepted = assembly.begin(
             id: request.id, header: .request(StoredRequest(request)), bytes: request.chunkedBytes,
             nowNanoseconds: ClusterClock.monotonicNanoseconds)
-        if !begun { reject(request.id, .overloaded, connection) }
+        if !isAccepted { reject(request.id, .overloaded, connection) }
     }
 
     private func receive(_ wire: WireResponse, _ connection: PeerConnection) {
@@ -250,10 +250,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
         guard connection.awaits(wire.id) else { return }
         // Also drop partial values whose callers have given up, because the sender already counts that memory as free.
         assembly.dropAnswers { !connection.awaits($0) }
-        let begun = assembly.begin(
+        let isAccepted = assembly.begin(
             id: wire.id, header: .response(PeerResponse(wire).withoutContent()), bytes: wire.chunkedBytes,
             nowNanoseconds: ClusterClock.monotonicNanoseconds)
-        if !begun { connection.complete(wire.id, .failure(.overloaded)) }
+        if !isAccepted { connection.complete(wire.id, .failure(.overloaded)) }
     }
 
     private func receiveChunk(

@@ -29,12 +29,12 @@ extension PeerConnection {
     /// Fails requests that have timed out, and closes the connection if it is making no progress.
     func sweep(nowNanoseconds: Int64) {
         let (expired, expiredReservations, isStalled, shouldProbe) = state.withLock { state in
-            let silentMax = limits.unresponsiveTimeout.nanosecondsSaturating
+            let timeout = limits.unresponsiveTimeout.nanosecondsSaturating
             state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probed } ?? 0
             state.isUnresponsive =
-                state.unansweredNanoseconds > silentMax * 3 / 5 && nowNanoseconds - state.lastReceivedNanoseconds > silentMax
+                state.unansweredNanoseconds > timeout * 3 / 5 && nowNanoseconds - state.lastReceivedNanoseconds > timeout
             let expired = state.table.takeExpired(
-                nowNanoseconds: nowNanoseconds, sentBefore: state.isUnresponsive ? nowNanoseconds - silentMax : .min,
+                nowNanoseconds: nowNanoseconds, sentBefore: state.isUnresponsive ? nowNanoseconds - timeout : .min,
                 silence: state.silence)
             for (id, _) in expired {
                 state.frames.append(cancel: id)

@@ -40,8 +40,8 @@ package final class PeerConnection: Sendable {
         var lastReceivedNanoseconds: Int64
         /// When the last liveness probe was sent.
         var lastProbeNanoseconds: Int64 = .min
-        /// Whether the peer has sent nothing for `silentMax`. This is decided on the event loop, after reading, so that a pause of this
-        /// process is not mistaken for an unresponsive peer.
+        /// Whether the peer has sent nothing for `unresponsiveTimeout`. This is decided on the event loop, after reading, so that a pause
+        /// of this process is not mistaken for an unresponsive peer.
         var isUnresponsive = false
         /// How long the probe had been unanswered at the last sweep. A request with a shorter ``SilenceLimit`` is not sent.
         var unansweredNanoseconds: Int64 = 0
@@ -299,12 +299,12 @@ package final class PeerConnection: Sendable {
     /// Whether a caller is still waiting for the response to this request.
     func awaits(_ id: UInt64) -> Bool { state.withLock { $0.table.isWaiting(id) } }
 
-    func complete(_ id: UInt64, _ answer: Answer) {
+    func complete(_ id: UInt64, _ result: Answer) {
         let waiter = state.withLock { state in
             state.answersRead += 1
             return state.table.take(id)
         }
-        waiter?.resume(returning: answer)
+        waiter?.resume(returning: result)
     }
 
     /// The most gossip messages from one peer that may wait to be handled. Further ones are dropped, because gossip tolerates loss.

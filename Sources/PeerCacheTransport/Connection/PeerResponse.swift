@@ -80,10 +80,10 @@ enum PendingCall: Sendable {
     case task(UnsafeContinuation<Result<PeerResponse, PeerCallError>, Never>)
     case callback(@Sendable (Result<PeerResponse, PeerCallError>) -> Void)
 
-    func resume(returning answer: Result<PeerResponse, PeerCallError>) {
+    func resume(returning result: Result<PeerResponse, PeerCallError>) {
         switch self {
-        case .task(let continuation): continuation.resume(returning: answer)
-        case .callback(let completion): completion(answer)
+        case .task(let continuation): continuation.resume(returning: result)
+        case .callback(let completion): completion(result)
         }
     }
 }

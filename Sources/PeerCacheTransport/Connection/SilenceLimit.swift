@@ -18,7 +18,7 @@ package struct SilenceLimit: Sendable {
 
     package init(_ duration: Int64, from start: Int64) { (self.duration, self.start) = (duration, start) }
 
-    /// - Parameter heard: When the peer last sent anything.
+    /// - Parameter lastReceived: When the peer last sent anything.
     package func needsProbe(lastReceived: Int64, now: Int64) -> Bool { now - max(start, lastReceived) >= duration / 4 }
 
     /// The peer always gets half of the duration to answer the probe, so that a pause of this process is not mistaken for its silence.

@@ -25,9 +25,9 @@ extension Cryptography {
     }
 
     static func x25519(_ privateKey: SecretBytes, _ publicKey: some Collection<UInt8>) -> SecretBytes? {
-        let ours = privateKey.withUnsafeBytes { try? Curve25519.KeyAgreement.PrivateKey(rawRepresentation: $0) }
-        let theirs = try? Curve25519.KeyAgreement.PublicKey(rawRepresentation: Array(publicKey))
-        guard let ours, let theirs, let shared = try? ours.sharedSecretFromKeyAgreement(with: theirs) else { return nil }
+        let local = privateKey.withUnsafeBytes { try? Curve25519.KeyAgreement.PrivateKey(rawRepresentation: $0) }
+        let remote = try? Curve25519.KeyAgreement.PublicKey(rawRepresentation: Array(publicKey))
+        guard let local, let remote, let shared = try? local.sharedSecretFromKeyAgreement(with: remote) else { return nil }
         // CryptoKit rejects an all-zero shared secret, but swift-crypto returns it.
         return shared.withUnsafeBytes { $0.reduce(0, |) == 0 ? nil : SecretBytes($0) }
     }
