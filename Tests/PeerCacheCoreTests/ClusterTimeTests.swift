@@ -30,15 +30,15 @@ import PeerCacheTestTraits
         /// Processes another peer's hello, and moves this peer's time backwards if that is required.
         mutating func meet(_ other: Peer, at now: Int64) -> ClusterTime.HandshakeResult {
             let wall = wall + UInt64(now / 1_000_000)
-            let verdict = time.handleHello(
+            let result = time.handleHello(
                 other.id, other.time.reading(at: now), weight: other.time.weight(members: other.members, at: now), members: members,
                 at: now,
                 wall: { wall })
-            if verdict == .mustRestart {
+            if result == .mustRestart {
                 startsOver += 1
                 expect(time.restart(at: now), true)
             }
-            return verdict
+            return result
         }
     }
 
@@ -61,8 +61,8 @@ import PeerCacheTestTraits
         for ahead in [-86_400_000, -11_000, 11_000, 86_400_000] as [Int64] {
             for members in [1, 5] {
                 var running = Peer(1, members: members), newcomer = Peer(2, ahead: ahead, hasJustStarted: true)
-                let verdicts = Self.meet(&running, &newcomer, at: Self.second)
-                #expect(verdicts == (ahead > 0 ? [.rejected, .mustRestart] : [.accepted, .accepted]))
+                let results = Self.meet(&running, &newcomer, at: Self.second)
+                #expect(results == (ahead > 0 ? [.rejected, .mustRestart] : [.accepted, .accepted]))
                 #expect([running, newcomer].map { $0.milliseconds(at: Self.second) } == [0, 0], "\(ahead) ms ahead")
             }
         }
@@ -129,7 +129,7 @@ import PeerCacheTestTraits
             expect(time.merge((Self.wall + 8000 + UInt64(second) * 1000) << 16, at: second * Self.second), true)
         }
         #expect(time.offset == Int64(Self.wall) + 100)
-        #expect(time.reading(at: 100 * Self.second) >> 16 == Self.wall + 108_000, "stamps are above what was heard")
+        #expect(time.reading(at: 100 * Self.second) >> 16 == Self.wall + 108_000, "new stamps exceed the received clock")
         expect(time.merge((Self.wall + 200_000) << 16, at: 100 * Self.second), false)
     }
 

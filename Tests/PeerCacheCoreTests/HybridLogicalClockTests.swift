@@ -22,9 +22,9 @@ import PeerCacheTestTraits
 
     @Test func mintExceedsGivenClock() {
         var clock = HybridLogicalClock()
-        let theirs: UInt64 = 1400 << 16
-        let minted = clock.mint(above: theirs, wallMilliseconds: 1000)
-        #expect(minted == theirs + 1)
+        let remote: UInt64 = 1400 << 16
+        let minted = clock.mint(above: remote, wallMilliseconds: 1000)
+        #expect(minted == remote + 1)
     }
 
     @Test func mergeRejectsReadingsTooFarAhead() {

@@ -6,23 +6,23 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct JitterTests {
     @Test func shortenedTTLsAreSpreadEvenlyWithinShare() {
         let ttl = Duration.seconds(1000), jitter = Jitter(0.1)
-        let lives = (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) }
-        #expect(lives.allSatisfy { $0 <= ttl && $0 >= .seconds(900) })
-        #expect(lives.allSatisfy { $0.components.attoseconds % 1_000_000_000_000_000 == 0 }, "a request has whole milliseconds")
+        let ttls = (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) }
+        #expect(ttls.allSatisfy { $0 <= ttl && $0 >= .seconds(900) })
+        #expect(ttls.allSatisfy { $0.components.attoseconds % 1_000_000_000_000_000 == 0 }, "requests carry whole milliseconds")
         // The distribution is uniform, so each tenth of the range gets about a tenth of the TTLs.
         for tenth in 0..<10 {
-            let from = Duration.seconds(900 + 10 * tenth), count = lives.count { $0 >= from && $0 < from + .seconds(10) }
-            #expect(50...150 ~= count, "\(count) lives end in tenth \(tenth)")
+            let from = Duration.seconds(900 + 10 * tenth), count = ttls.count { $0 >= from && $0 < from + .seconds(10) }
+            #expect(50...150 ~= count, "\(count) TTLs end in decile \(tenth)")
         }
-        #expect(lives == (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) })
+        #expect(ttls == (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) })
         #expect(jitter.shorten(ttl, hash: 1, clock: 8) != jitter.shorten(ttl, hash: 1, clock: 7))
     }
 
     @Test(arguments: [Duration.seconds(Int64.max), .seconds(Int64.min), .zero, .nanoseconds(1)]) func handlesExtremeTTLs(ttl: Duration) {
         #expect(Jitter.none.shorten(ttl, hash: 1, clock: 1) == ttl)
         for share in [UInt64.max, 1] {
-            let life = Jitter(share: share).shorten(ttl, hash: 1, clock: 1)
-            #expect(ttl > .zero ? life > .zero && life <= ttl : life <= .zero)
+            let shortened = Jitter(share: share).shorten(ttl, hash: 1, clock: 1)
+            #expect(ttl > .zero ? shortened > .zero && shortened <= ttl : shortened <= .zero)
         }
     }
 }

@@ -39,8 +39,8 @@ final class GossipBench {
 
     /// Simulates the responses of `peers`, which acknowledge pings and reject relay requests with a nack.
     /// - Returns: The given effects, followed by the effects of the responses.
-    func answer(_ asked: [Effect], of peers: [UInt64]) -> [Effect] {
-        var effects = asked, fresh = asked
+    func answer(_ initial: [Effect], of peers: [UInt64]) -> [Effect] {
+        var effects = initial, fresh = initial
         for _ in 0..<3 {
             fresh = fresh.flatMap { effect -> [Effect] in
                 guard case .send(let message, let to, let connection?) = effect, peers.contains(where: { Self.id($0) == to }) else {

@@ -9,7 +9,7 @@ import PeerCacheTestTraits
 
     @Test func peerIsAloneAfterTryingAllAddresses() throws {
         let bench = try GossipBench(joined: false)
-        #expect(bench.machine.bootstrapStatus == nil, "it does not look for anybody yet")
+        #expect(bench.machine.bootstrapStatus == nil, "discovery has not started yet")
         _ = bench.handle(.command(.join))
         #expect(bench.machine.bootstrapStatus == .searching)
         _ = bench.handle(.discovered(seeds, failed: false))
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
         _ = bench.handle(.discovered([], failed: false))
         #expect(bench.machine.bootstrapStatus == nil)
         _ = bench.handle(.discovered([], failed: true))
-        #expect(bench.machine.bootstrapStatus == nil, "what it knew stands")
+        #expect(bench.machine.bootstrapStatus == nil, "a failed discovery does not change the status")
     }
 
     /// The first peer of a cluster starts before its DNS name exists. Other peers may exist too, because new names take time to propagate.
@@ -61,7 +61,7 @@ import PeerCacheTestTraits
         _ = bench.handle(.nameUnknown)
         #expect(bench.machine.bootstrapStatus == .searching)
         _ = bench.advance(by: .seconds(35))
-        #expect(bench.machine.bootstrapStatus == .unlisted, "CoreDNS remembers for 30 s that a name is unknown")
+        #expect(bench.machine.bootstrapStatus == .unlisted, "CoreDNS caches an unknown name for 30 s")
         _ = bench.advance(by: .seconds(6))
         #expect(bench.machine.bootstrapStatus == nil)
         // A failing name server confirms nothing, and one that has just recovered may not know all peers yet.
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
         _ = bench.handle(.discovered(seeds, failed: false))
         for id: ConnectionID in 1...3 { _ = bench.handle(.connection(id, .refused)) }
         #expect(bench.machine.bootstrapStatus == .unlisted)
-        #expect(bench.advance(by: .milliseconds(1_500)).contains(.resolve), "it asks again soon")
+        #expect(bench.advance(by: .milliseconds(1_500)).contains(.resolve), "discovery is retried soon")
         if isListedLater {
             _ = bench.handle(.discovered([GossipNetwork.address(5)], failed: false))
         } else {
@@ -98,7 +98,7 @@ import PeerCacheTestTraits
     @Test func partlyFailedDiscoveryDoesNotCountAsResponse() throws {
         let bench = try GossipBench()
         let effects = bench.handle(.discovered(seeds, failed: true))
-        #expect(effects.contains { if case .dial = $0 { true } else { false } }, "what is known is tried")
+        #expect(effects.contains { if case .dial = $0 { true } else { false } }, "the known addresses are dialled")
         for id: ConnectionID in 1...3 { _ = bench.handle(.connection(id, .refused)) }
         #expect(bench.machine.bootstrapStatus == .searching)
         _ = bench.advance(by: .seconds(11))
@@ -152,6 +152,6 @@ import PeerCacheTestTraits
         _ = other.handle(.connection(1, .foreign(.secret)))
         _ = other.handle(.discovered([seeds[1]], failed: false))
         _ = other.handle(.connection(2, .refused))
-        #expect(other.machine.bootstrapStatus == nil, "discovery does not name it any more")
+        #expect(other.machine.bootstrapStatus == nil, "discovery no longer lists the address")
     }
 }

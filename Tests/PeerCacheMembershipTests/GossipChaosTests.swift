@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         let took = network.advance(upTo: .seconds(90)) { $0.agrees }
         #expect(took != nil, "seed \(seed): \(faults)")
         network.advance(by: .seconds(15))
-        #expect(network.agrees, "stays, seed \(seed)")
+        #expect(network.agrees, "the views stay converged, seed \(seed)")
         for (position, one) in network.up.enumerated() {
             for other in network.up[..<position] { #expect(network.streamCount(one, other) == 1, "\(one) to \(other), seed \(seed)") }
         }

@@ -10,7 +10,7 @@ import PeerCacheTestTraits
         var network = GossipNetwork(seed: seed)
         for index in 0..<count { try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[..<count])) }
         let took = network.advance(upTo: .seconds(10)) { $0.agrees }
-        #expect(took != nil, "did not form, seed \(seed)")
+        #expect(took != nil, "the cluster did not form, seed \(seed)")
         network.advance(by: .seconds(3))
         return network
     }
@@ -87,7 +87,9 @@ import PeerCacheTestTraits
             #expect(took != nil, "step \(old), seed \(seed)")
         }
         for process in network.processes {
-            #expect(process.events.allSatisfy { if case .dead = $0 { false } else { true } }, "a leave is no crash, seed \(seed)")
+            #expect(
+                process.events.allSatisfy { if case .dead = $0 { false } else { true } }, "a leave is not reported as a crash, seed \(seed)"
+            )
         }
     }
 
@@ -139,8 +141,8 @@ import PeerCacheTestTraits
         network.blocked = [[0, 1]]
         network.advance(by: .seconds(120))
         #expect(network.placed(2).count == 3, "seed \(seed)")
-        let verdicts = network.processes[0].events.count { if case .dead = $0 { true } else { false } }
-        #expect(verdicts <= 4, "seed \(seed): \(verdicts)")
+        let deaths = network.processes[0].events.count { if case .dead = $0 { true } else { false } }
+        #expect(deaths <= 4, "seed \(seed): \(deaths)")
         network.blocked = []
         let took = network.advance(upTo: .seconds(15)) { $0.agrees }
         #expect(took != nil, "seed \(seed)")

@@ -13,24 +13,25 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         _ = bench.accept(GossipBench.record(3))
         _ = bench.advance(by: .milliseconds(20))
-        #expect(bench.handle(.discovered([peer.address], failed: false)).dialIDs.last == 2, "1 went back to the address of 3")
+        #expect(
+            bench.handle(.discovered([peer.address], failed: false)).dialIDs.last == 2, "dial 1 was a dial-back to the address of peer 3")
         let effects = bench.handle(.connection(2, .established(peer)))
         let digests = effects.filter { if case .send(.digest, peer.id, 2) = $0 { true } else { false } }
         #expect(effects.events == [.joined(peer)] && digests.count == 1)
-        let news = effects.claims(3).filter { $0.id == peer.id }
-        #expect(news.map(\.record) == [peer], "at once")
+        let gossiped = effects.claims(3).filter { $0.id == peer.id }
+        #expect(gossiped.map(\.record) == [peer], "the record is gossiped immediately")
         #expect(bench.machine.connection(to: peer.id) == 2)
     }
 
     @Test(arguments: [3, 7] as [UInt64]) func connectionDialledByLowerIDSurvives(other: UInt64) throws {
         let bench = try GossipBench()
         let record = GossipBench.record(other)
-        let ours = try #require(bench.handle(.discovered([record.address], failed: false)).dialIDs.first)
-        let theirs = bench.accept(record)
-        let effects = bench.handle(.connection(ours, .established(record)))
+        let outbound = try #require(bench.handle(.discovered([record.address], failed: false)).dialIDs.first)
+        let inbound = bench.accept(record)
+        let effects = bench.handle(.connection(outbound, .established(record)))
         // Only the dialer closes a duplicate. If our connection survives, the other side closes its own.
-        #expect(effects.contains(.close(ours, .duplicate)) == (other < 5))
-        #expect(!effects.contains(.close(theirs, .duplicate)))
+        #expect(effects.contains(.close(outbound, .duplicate)) == (other < 5))
+        #expect(!effects.contains(.close(inbound, .duplicate)))
     }
 
     @Test func brokenConnectionIsRedialledWithinTwentyMilliseconds() throws {
@@ -74,7 +75,7 @@ import PeerCacheTestTraits
         let before = bench.advance(by: .milliseconds(10)).dialIDs
         for id in before { _ = bench.handle(.connection(id, .timedOut)) }
         let effects = bench.handle(.connection(duplicate, .closedByPeer(.duplicate)))
-        #expect(effects.traces.isEmpty, "no case")
+        #expect(effects.traces.isEmpty, "no crash vote starts")
         let leaving = bench.accept(peer)
         #expect(bench.handle(.connection(leaving, .closedByPeer(.leaving))).events == [.left(peer.id)])
         #expect(bench.advance(by: .seconds(20)).dialled.isEmpty)
@@ -83,23 +84,25 @@ import PeerCacheTestTraits
     /// The peer says goodbye on a connection that it does not yet know was closed as a duplicate. It has not accepted the other one yet.
     @Test func leavingGoodbyeOnClosedDuplicateMarksMemberLeft() throws {
         let bench = try GossipBench()
-        let ours = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
-        let theirs = bench.accept(GossipBench.record(3))
-        let effects = bench.handle(.connection(ours, .established(GossipBench.record(3))))
-        #expect(effects.contains(.close(ours, .duplicate)))
-        #expect(bench.handle(.connection(ours, .closedByPeer(.leaving))).events == [.left(GossipBench.id(3))])
-        #expect(bench.handle(.connection(theirs, .closedByPeer(nil))).events.isEmpty)
+        let outbound = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
+        let inbound = bench.accept(GossipBench.record(3))
+        let effects = bench.handle(.connection(outbound, .established(GossipBench.record(3))))
+        #expect(effects.contains(.close(outbound, .duplicate)))
+        #expect(bench.handle(.connection(outbound, .closedByPeer(.leaving))).events == [.left(GossipBench.id(3))])
+        #expect(bench.handle(.connection(inbound, .closedByPeer(nil))).events.isEmpty)
     }
 
     /// The other side may send a request before it learns that the connection was closed as a duplicate.
     @Test func requestOnClosedDuplicateIsAnswered() throws {
         let bench = try GossipBench()
-        let ours = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
+        let outbound = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
         _ = bench.accept(GossipBench.record(3))
-        #expect(bench.handle(.connection(ours, .established(GossipBench.record(3)))).contains(.close(ours, .duplicate)))
-        let answers = bench.handle(.message(.fetch([GossipBench.id(5)]), from: GossipBench.id(3), on: ours)).sent(to: 3)
+        #expect(bench.handle(.connection(outbound, .established(GossipBench.record(3)))).contains(.close(outbound, .duplicate)))
+        let answers = bench.handle(.message(.fetch([GossipBench.id(5)]), from: GossipBench.id(3), on: outbound)).sent(to: 3)
         #expect(answers.contains { $0.isTable })
-        #expect(bench.handle(.message(.fetch([GossipBench.id(5)]), from: GossipBench.id(4), on: ours)).isEmpty, "somebody else")
+        #expect(
+            bench.handle(.message(.fetch([GossipBench.id(5)]), from: GossipBench.id(4), on: outbound)).isEmpty,
+            "a message from another peer is ignored")
     }
 
     /// The batch requested on the closed connection will never arrive, so the next summary triggers a new fetch immediately.
@@ -127,7 +130,7 @@ import PeerCacheTestTraits
         for id in 1...2 as ClosedRange<ConnectionID> { _ = bench.handle(.connection(id, .timedOut)) }
         for pause in [1, 2, 4, 8] {
             let before = bench.now
-            #expect(bench.handle(.connection(connection, .closedByPeer(.protocolError))).traces.isEmpty, "no case")
+            #expect(bench.handle(.connection(connection, .closedByPeer(.protocolError))).traces.isEmpty, "no crash vote starts")
             connection = try #require(bench.nextDial()).id
             #expect(bench.now - before >= .seconds(pause) && bench.now - before < .milliseconds(pause * 1000 + 30))
             _ = bench.handle(.connection(connection, .established(peer)))
@@ -177,14 +180,14 @@ import PeerCacheTestTraits
         bench.now = Instant(nanoseconds: bench.now.nanoseconds + passed, hlc: bench.now.hlc + UInt64(passed / 1_000_000) << 16)
         let effects = bench.handle(.tick)
         #expect(effects.count < 200 && effects.traces.contains { if case .stoodStill = $0 { true } else { false } })
-        #expect(effects.events.isEmpty, "it judges nobody")
+        #expect(effects.events.isEmpty, "no member is suspected or declared dead")
         #expect(try #require(bench.machine.nextDeadline) > bench.now)
-        let turns = (0..<1_000).prefix { _ in
+        let ticks = (0..<1_000).prefix { _ in
             guard let due = bench.machine.nextDeadline, due < bench.now + .milliseconds(1) else { return false }
             bench.now = due
             return bench.handle(.tick).count < 200
         }
-        #expect(turns.count < 10, "nothing is due again and again")
+        #expect(ticks.count < 10, "no timer fires repeatedly")
     }
 
     @Test func dialsInFlightAreBounded() throws {
@@ -200,7 +203,7 @@ import PeerCacheTestTraits
     }
 
     /// Queued members that have connected in the meantime are skipped.
-    @Test(arguments: 0..<6) func dialQueueSkipsMembersThatHaveConnected(needy: Int) throws {
+    @Test(arguments: 0..<6) func dialQueueSkipsMembersThatHaveConnected(unconnected: Int) throws {
         var configuration = GossipConfiguration()
         configuration.dialsMax = 4
         let bench = try GossipBench(configuration: configuration)
@@ -212,9 +215,9 @@ import PeerCacheTestTraits
         effects += bench.advance(by: .milliseconds(150))
         let waiting = members.filter { !effects.dialled.contains($0.address) }
         #expect(effects.dialled.count == 4 && waiting.count == 6)
-        for (index, member) in waiting.enumerated() where index != needy { _ = bench.accept(member) }
+        for (index, member) in waiting.enumerated() where index != unconnected { _ = bench.accept(member) }
         let freed = bench.handle(.connection(try #require(effects.dialIDs.last), .timedOut)) + bench.advance(by: .milliseconds(1))
-        #expect(freed.dialled == [waiting[needy].address])
+        #expect(freed.dialled == [waiting[unconnected].address])
     }
 
     @Test func unknownConnectionsAndStaleTicksAreIgnored() throws {

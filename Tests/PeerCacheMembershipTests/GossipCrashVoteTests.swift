@@ -44,13 +44,15 @@ import PeerCacheTestTraits
     @Test func twoWatchersRefusedForHalfASecondConfirmCrash() throws {
         let (bench, connections) = try bench([3, 7, 8])
         let broken = breakConnection(bench, connections, answering: [3, 8])
-        #expect(broken.traces == [.caseOpened(peer.id)] && broken.events.isEmpty, "a break is no vote")
+        #expect(broken.traces == [.caseOpened(peer.id)] && broken.events.isEmpty, "a broken connection is not a vote")
         let first = refuse(bench, answering: [3, 8], for: .milliseconds(450))
         #expect(first.events == [.suspected(peer.id)])
         #expect(first.accusations.contains(Accusation(.accuse, peer.id, incarnation: 1)))
         #expect(!first.accusations.contains(Accusation(.vote, peer.id, incarnation: 1)), "not before 500 ms")
         let second = refuse(bench, answering: [3, 8], for: .milliseconds(200))
-        #expect(second.accusations.contains(Accusation(.vote, peer.id, incarnation: 1)) && second.events.isEmpty, "one vote is no verdict")
+        #expect(
+            second.accusations.contains(Accusation(.vote, peer.id, incarnation: 1)) && second.events.isEmpty,
+            "one vote does not declare a member dead")
         #expect(vote(bench, 3, connections).events == [.dead(peer.id, cause: .crashed)])
     }
 

@@ -43,13 +43,13 @@ import PeerCacheTestTraits
             (.leaving, 3, .suspect, 3, .leaving, 3), (.leaving, 3, .dead, 3, .dead, 3), (.left, 2, .alive, 9, .left, 9),
             (.alive, 9, .left, 2, .left, 9), (.dead, 9, .left, 2, .left, 9), (.left, 2, .dead, 2, .left, 2),
         ]
-        for (known, one, heard, two, result, incarnation) in cases {
+        for (known, one, received, two, result, incarnation) in cases {
             let bench = try GossipBench()
             let connection = bench.accept(GossipBench.record(3))
             _ = self.heard(bench, [member(7, one, known, at: bench)], on: connection)
-            _ = self.heard(bench, [member(7, two, heard, at: bench)], on: connection)
-            let held = try #require(bench.machine.snapshot().member(GossipBench.id(7)))
-            #expect(held.status == result && held.record.incarnation == incarnation, "\(known) \(one), \(heard) \(two)")
+            _ = self.heard(bench, [member(7, two, received, at: bench)], on: connection)
+            let stored = try #require(bench.machine.snapshot().member(GossipBench.id(7)))
+            #expect(stored.status == result && stored.record.incarnation == incarnation, "\(known) \(one), \(received) \(two)")
         }
     }
 
@@ -58,16 +58,16 @@ import PeerCacheTestTraits
         let statuses: [MemberStatus] = [.alive, .suspect, .leaving, .left, .dead]
         let one = try GossipBench(), other = try GossipBench()
         let first = one.accept(GossipBench.record(3)), second = other.accept(GossipBench.record(3))
-        var news: [Member] = []
+        var updates: [Member] = []
         for _ in 0..<200 {
             let status = statuses[Int(random.next() % 5)]
             var entry = member(
                 10 + random.next() % 12, UInt32(1 + random.next() % 4), status, .init(rawValue: UInt8(random.next() % 3)), at: one)
             if !status.isPresent { entry.since -= random.next() % 1000 }
-            news.append(entry)
+            updates.append(entry)
         }
-        for entry in news { _ = heard(one, [entry], on: first) }
-        for entry in news.shuffled(using: &random) + news { _ = heard(other, [entry], on: second) }
+        for entry in updates { _ = heard(one, [entry], on: first) }
+        for entry in updates.shuffled(using: &random) + updates { _ = heard(other, [entry], on: second) }
         let views = (one.machine.snapshot(), other.machine.snapshot())
         #expect(views.0.members == views.1.members && views.0.digest == views.1.digest, "seed \(seed)")
         #expect(views.0.members.map(\.record.id) == views.0.members.map(\.record.id).sorted())
@@ -88,12 +88,12 @@ import PeerCacheTestTraits
     @Test func deathReportAboutResponsiveMemberIsChallenged() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
-        let verdict = member(7, 1, .dead, at: bench)
-        let effects = heard(bench, [verdict], on: connection)
+        let death = member(7, 1, .dead, at: bench)
+        let effects = heard(bench, [death], on: connection)
         #expect(effects.traces == [.verdictChallenged(GossipBench.id(7), by: teller)] && effects.events.isEmpty)
         let challenge = try #require(effects.pings(7).first)
         #expect(challenge.claims.map(\.status) == [.dead] && challenge.connection == accused)
-        #expect(effects.dialled == [GossipNetwork.address(7)], "and over a fresh connection")
+        #expect(effects.dialled == [GossipNetwork.address(7)], "the member is also challenged over a new connection")
         #expect(bench.status(7) == .alive)
         // The member does not respond for 400 ms, so the report is applied.
         #expect(bench.advance(by: .milliseconds(399)).events.isEmpty)
@@ -152,12 +152,12 @@ import PeerCacheTestTraits
         let effects = heard(bench, [member(5, 1, .dead, at: bench)], on: connection)
         #expect(bench.machine.me == GossipBench.record(5, incarnation: 2))
         #expect(effects.events == [.selfRefuted])
-        let told = effects.claims(3).filter { $0.id == GossipBench.id(5) }
-        #expect(told.contains { $0.incarnation == 2 && $0.status == .alive }, "the accuser hears it at once")
+        let sent = effects.claims(3).filter { $0.id == GossipBench.id(5) }
+        #expect(sent.contains { $0.incarnation == 2 && $0.status == .alive }, "the refutation is sent to the accuser immediately")
         let again = heard(bench, [member(5, 1, .dead, at: bench)], on: connection)
-        #expect(again.events.isEmpty && bench.machine.me.incarnation == 2, "old news")
+        #expect(again.events.isEmpty && bench.machine.me.incarnation == 2, "a stale accusation is ignored")
         let suspected = heard(bench, [member(5, 2, .suspect, at: bench)], on: connection)
-        #expect(suspected.events.isEmpty && bench.machine.me.incarnation == 3, "a suspect kept its slots")
+        #expect(suspected.events.isEmpty && bench.machine.me.incarnation == 3, "a suspected peer keeps its slots, so no event is emitted")
     }
 
     @Test func challengeIsAcknowledgedWithRefutation() throws {
@@ -179,8 +179,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(message, from: teller, on: connection)) == [.send(.fetch([claim.id]), to: teller, on: connection)])
         _ = heard(bench, [member(7, 1, .alive, at: bench)], on: connection)
         let suspected = MemberUpdate(member(7, 1, .suspect, at: bench), accuser: 3, withRecord: false)
-        let news = GossipMessage.updates(placement: bench.machine.snapshot().digest, [suspected])
-        #expect(bench.handle(.message(news, from: teller, on: connection)).events == [.suspected(claim.id)])
+        let update = GossipMessage.updates(placement: bench.machine.snapshot().digest, [suspected])
+        #expect(bench.handle(.message(update, from: teller, on: connection)).events == [.suspected(claim.id)])
         let refuted = MemberUpdate(member(7, 2, .alive, at: bench), withRecord: false)
         let answer = GossipMessage.updates(placement: bench.machine.snapshot().digest, [refuted])
         #expect(bench.handle(.message(answer, from: teller, on: connection)).events == [.refuted(claim.id)])
@@ -203,14 +203,16 @@ import PeerCacheTestTraits
         for (incarnation, status): (UInt32, MemberStatus) in [(9, .alive), (9, .dead), (1, .alive)] {
             let bench = try GossipBench()
             let connection = bench.accept(GossipBench.record(3))
-            var twin = member(5, incarnation, status, at: bench)
-            (twin.record.address, twin.record.hlc) = (GossipNetwork.address(9), 77)
-            let effects = heard(bench, [twin], on: connection)
+            var duplicate = member(5, incarnation, status, at: bench)
+            (duplicate.record.address, duplicate.record.hlc) = (GossipNetwork.address(9), 77)
+            let effects = heard(bench, [duplicate], on: connection)
             #expect(
                 effects.events.contains(.duplicateSuspected) && !effects.events.contains(.duplicateIdentity), "\(status) \(incarnation)")
             #expect(effects.dialled == [GossipNetwork.address(9)])
-            #expect(bench.machine.me.incarnation > incarnation, "the first of two records would stay: the earlier process tells its own")
-            let again = heard(bench, [twin], on: connection)
+            #expect(
+                bench.machine.me.incarnation > incarnation,
+                "the incarnation must increase, or peers would keep the record that arrived first")
+            let again = heard(bench, [duplicate], on: connection)
             #expect(again.dialled.isEmpty && again.events.isEmpty, "one dial per second, one event per 10 minutes")
         }
     }
@@ -224,32 +226,32 @@ import PeerCacheTestTraits
         #expect(effects.sent(to: 3).contains(.fetch([GossipBench.id(5)])) && effects.dialled.isEmpty)
     }
 
-    @Test func joinerWithTakenOriginTagReceivesHoldersRecord() throws {
+    @Test func joinerWithTakenOriginTagReceivesExistingRecord() throws {
         let bench = try GossipBench()
         _ = bench.accept(GossipBench.record(3))
         let joiner = MemberRecord(id: PeerID(high: 77, low: 3), address: GossipNetwork.address(77))
         let effects = bench.handle(.connection(GossipMachine.inbound(50), .established(joiner)))
-        let holder = MemberUpdate(Member(GossipBench.record(3), status: .alive), withRecord: true)
-        let told = GossipMessage.updates(placement: bench.machine.snapshot().digest, [holder])
+        let existing = MemberUpdate(Member(GossipBench.record(3), status: .alive), withRecord: true)
+        let reply = GossipMessage.updates(placement: bench.machine.snapshot().digest, [existing])
         #expect(
             effects.filter { if case .trace = $0 { false } else { true } } == [
-                .send(told, to: joiner.id, on: GossipMachine.inbound(50)), .close(GossipMachine.inbound(50), .protocolError),
+                .send(reply, to: joiner.id, on: GossipMachine.inbound(50)), .close(GossipMachine.inbound(50), .protocolError),
             ])
     }
 
     /// The machine dials the other process with its origin tag. The one that started later must generate a new ID.
-    @Test(arguments: [UInt64(1), 9]) func originTagConflictIsVerifiedByDialling(began: UInt64) throws {
+    @Test(arguments: [UInt64(1), 9]) func originTagConflictIsVerifiedByDialling(startedAt: UInt64) throws {
         var me = GossipBench.record(5)
         me.hlc = 5
         let bench = try GossipBench(me: me)
-        var holder = MemberRecord(id: PeerID(high: 78, low: 5), address: GossipNetwork.address(77))
-        holder.hlc = began
-        let told = heard(bench, [Member(holder, status: .alive)], on: bench.accept(GossipBench.record(3)))
-        #expect(told.dialled == [holder.address] && !told.events.contains(.duplicateIdentity))
-        let dial = try #require(told.dialIDs.first)
-        let met = bench.handle(.connection(dial, .established(holder)))
-        #expect(met.events == (began < me.hlc ? [.duplicateIdentity] : []))
-        #expect(met.contains(.close(dial, .protocolError)))
+        var existing = MemberRecord(id: PeerID(high: 78, low: 5), address: GossipNetwork.address(77))
+        existing.hlc = startedAt
+        let effects = heard(bench, [Member(existing, status: .alive)], on: bench.accept(GossipBench.record(3)))
+        #expect(effects.dialled == [existing.address] && !effects.events.contains(.duplicateIdentity))
+        let dial = try #require(effects.dialIDs.first)
+        let connected = bench.handle(.connection(dial, .established(existing)))
+        #expect(connected.events == (startedAt < me.hlc ? [.duplicateIdentity] : []))
+        #expect(connected.contains(.close(dial, .protocolError)))
     }
 
     @Test func misattributedAndOversizedMessagesAreDropped() throws {
@@ -261,8 +263,8 @@ import PeerCacheTestTraits
         let many = GossipMessage.sync(Array(repeating: member(7, 1, .alive, at: bench), count: 4_097))
         let effects = bench.handle(.message(many, from: teller, on: connection))
         #expect(effects.traces == [.messageTooLarge(from: teller, members: 4_097)] && bench.status(7) == nil)
-        let news = Array(repeating: member(7, 1, .alive, at: bench), count: 4_097)
-        #expect(heard(bench, news, on: connection).traces == [.messageTooLarge(from: teller, members: 4_097)] && bench.status(7) == nil)
+        let updates = Array(repeating: member(7, 1, .alive, at: bench), count: 4_097)
+        #expect(heard(bench, updates, on: connection).traces == [.messageTooLarge(from: teller, members: 4_097)] && bench.status(7) == nil)
     }
 
     @Test func tableSizeIsBounded() throws {
@@ -276,11 +278,11 @@ import PeerCacheTestTraits
             _ = heard(bench, [member(number, 1, .dead, at: bench)], on: connection)
         }
         let departed = bench.machine.snapshot().members.filter { $0.status == .dead }
-        #expect(departed.map(\.record.id) == (22..<30).map { GossipBench.id($0) }, "4 per present member, the latest")
+        #expect(departed.map(\.record.id) == (22..<30).map { GossipBench.id($0) }, "the latest 4 per present member are retained")
         _ = heard(
             bench, [member(10, 1, .dead, at: bench)].map { Member($0.record, status: .dead, cause: .crashed, since: bench.now.hlc - 19) },
             on: connection)
-        #expect(bench.status(10) == nil, "what was dropped for room is not learned again")
+        #expect(bench.status(10) == nil, "a purged member is not added back")
         var effects = heard(bench, (40..<55).map { member($0, 1, .alive, at: bench) }, on: connection)
         effects += heard(bench, (55..<70).map { member($0, 1, .alive, at: bench) }, on: connection)
         #expect(bench.machine.snapshot().members.count == 20)
@@ -343,33 +345,33 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         let full = UInt64(configuration.membersMax) - 2
         bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + full)
-        let verdicts = (0..<full).map { (number: UInt64) in
+        let deaths = (0..<full).map { (number: UInt64) in
             Member(GossipBench.record(10_000 + number), status: .dead, cause: .crashed, since: bench.now.hlc - number * 7 % full)
         }
-        _ = bench.handle(.message(.sync(verdicts), from: teller, on: connection))
+        _ = bench.handle(.message(.sync(deaths), from: teller, on: connection))
         #expect(bench.machine.snapshot().members.count == configuration.membersMax)
         let newcomers = (0..<300).map { member(20_000 + $0, 1, .alive, at: bench) }
         _ = bench.handle(.message(.sync(newcomers), from: teller, on: connection))
         let members = bench.machine.snapshot().members
         #expect(members.count == configuration.membersMax && members.count { $0.status == .alive } == 302)
-        let kept = Set(verdicts.sorted { $0.since < $1.since }.dropFirst(300).map(\.record.id))
-        #expect(members.allSatisfy { $0.status == .alive || kept.contains($0.record.id) }, "the oldest verdicts go")
+        let retained = Set(deaths.sorted { $0.since < $1.since }.dropFirst(300).map(\.record.id))
+        #expect(members.allSatisfy { $0.status == .alive || retained.contains($0.record.id) }, "the oldest dead members are purged")
     }
 
     @Test func departedMembersArePurgedOnTheHour() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        let verdict = member(7, 1, .dead, at: bench)
-        _ = heard(bench, [verdict], on: connection)
+        let death = member(7, 1, .dead, at: bench)
+        _ = heard(bench, [death], on: connection)
         bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(24))
         _ = bench.advance(by: .seconds(1))
         #expect(bench.status(7) == .dead)
         bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(1))
         let effects = bench.advance(by: .seconds(1))
         #expect(bench.status(7) == nil && effects.contains { if case .event(.placementChanged) = $0 { true } else { false } })
-        #expect(heard(bench, [verdict], on: connection).events.isEmpty && bench.status(7) == nil)
+        #expect(heard(bench, [death], on: connection).events.isEmpty && bench.status(7) == nil)
         // A departure time in the future is clamped to the current time.
-        _ = heard(bench, [Member(verdict.record, status: .dead, cause: .silent, since: .max)], on: connection)
+        _ = heard(bench, [Member(death.record, status: .dead, cause: .silent, since: .max)], on: connection)
         #expect(bench.machine.snapshot().member(GossipBench.id(7))?.since == bench.now.hlc)
     }
 }

@@ -226,8 +226,8 @@ struct GossipNetwork {
         send(.end(.resetByPeer, stream: stream, end: 1 - end), over: stream, to: 1 - end)
     }
 
-    private mutating func happen(_ what: Occurrence) {
-        switch what {
+    private mutating func happen(_ occurrence: Occurrence) {
+        switch occurrence {
         case .input(let input, let process):
             if processes[process].isUp { handle(input, at: process) }
         case .tick(let process, let at):
@@ -239,13 +239,13 @@ struct GossipNetwork {
             arrive(from: from, id, address, dialledAt: dialledAt, limit: limit)
         case .handshake(let stream, let end):
             guard streams[stream].isOpen[end] else { return }
-            let (mine, theirs) = (streams[stream].processes[end], streams[stream].processes[1 - end])
+            let (local, remote) = (streams[stream].processes[end], streams[stream].processes[1 - end])
             if end == 1 { schedule(.handshake(stream: stream, end: 0), at: time + latency()) }
-            handle(.connection(streams[stream].ids[end], .established(processes[theirs].machine.me)), at: mine)
+            handle(.connection(streams[stream].ids[end], .established(processes[remote].machine.me)), at: local)
         case .deliver(let message, let stream, let end):
             guard streams[stream].isOpen[end] else { return }
-            let (mine, theirs) = (streams[stream].processes[end], streams[stream].processes[1 - end])
-            handle(.message(message, from: processes[theirs].id, on: streams[stream].ids[end]), at: mine)
+            let (local, remote) = (streams[stream].processes[end], streams[stream].processes[1 - end])
+            handle(.message(message, from: processes[remote].id, on: streams[stream].ids[end]), at: local)
         case .end(let evidence, let stream, let end):
             guard streams[stream].isOpen[end] else { return }
             streams[stream].isOpen[end] = false

@@ -55,22 +55,22 @@ import PeerCacheTestTraits
     @Test func observerSendsOnlyDigestsAndFetches() throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)
-        let met = bench.handle(.connection(dial, .established(peer)))
-        #expect(met.events == [.joined(peer)])
+        let connected = bench.handle(.connection(dial, .established(peer)))
+        #expect(connected.events == [.joined(peer)])
         #expect(bench.machine.snapshot().members == [Member(peer, status: .alive)])
-        var effects = met
+        var effects = connected
         let others = (6...9).map { Member(GossipBench.record($0), status: .alive) }
         effects += bench.handle(.message(.sync(others), from: peer.id, on: dial))
         let suspected = Member(GossipBench.record(6), status: .suspect)
         effects += bench.handle(.message(.sync([suspected]), from: peer.id, on: dial))
         effects += bench.advance(by: .seconds(10))
         let dead = Member(GossipBench.record(7), status: .dead, cause: .crashed, since: bench.now.hlc)
-        let told = bench.handle(.message(.sync([dead]), from: peer.id, on: dial))
-        #expect(told.events == [.dead(GossipBench.id(7), cause: .crashed)], "no verification: it has no vote")
-        effects += told + bench.advance(by: .seconds(10)) + bench.handle(.command(.leave)) + bench.handle(.command(.stopped))
+        let synced = bench.handle(.message(.sync([dead]), from: peer.id, on: dial))
+        #expect(synced.events == [.dead(GossipBench.id(7), cause: .crashed)], "an observer has no vote, so it does not verify")
+        effects += synced + bench.advance(by: .seconds(10)) + bench.handle(.command(.leave)) + bench.handle(.command(.stopped))
         let sent = effects.compactMap { if case .send(let message, _, _) = $0 { message } else { nil } }
         #expect(sent.allSatisfy(GossipMachine.isAllowedFromObserver))
-        #expect(sent.count >= 20, "a question per second")
+        #expect(sent.count >= 20, "one request per second")
         #expect(!effects.events.contains { if case .suspected = $0 { true } else { false } })
     }
 
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
         let second = try #require(bench.nextDial())
         let chosen = try #require(others.first { $0.record.address == second.address })
         _ = bench.handle(.connection(second.id, .established(chosen.record)))
-        #expect(bench.advance(by: .seconds(5)).dialled.isEmpty, "two are enough")
+        #expect(bench.advance(by: .seconds(5)).dialled.isEmpty, "two connections are enough")
         let wanted = try #require(others.last { $0.record.id != chosen.record.id }).record
         #expect((bench.handle(.command(.connect(to: wanted.id))) + bench.advance(by: .milliseconds(1))).dialled == [wanted.address])
         // When both connections break at once, the observer dials again.
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
             from: PeerID(high: 0, low: 0), through: PeerID(high: .max, low: .max),
             entries: [TableSummary.Entry(id: peer.id, incarnation: peer.incarnation, status: .alive)], isComplete: true, cutoff: 0)
         let answer = bench.handle(.message(.summary(list), from: peer.id, on: dial))
-        #expect(!answer.contains { if case .send = $0 { true } else { false } }, "an observer has nothing to offer")
+        #expect(!answer.contains { if case .send = $0 { true } else { false } }, "an observer has no records to send")
         #expect(bench.status(7) == .alive)
         _ = bench.advance(by: .seconds(6), answering: [3])
         _ = bench.handle(.message(.summary(list), from: peer.id, on: dial))
@@ -117,13 +117,13 @@ import PeerCacheTestTraits
         _ = bench.handle(.connection(dial, .established(peer)))
         let dead = Member(GossipBench.record(7), status: .dead, cause: .crashed, since: 15)
         _ = bench.handle(.message(.sync([dead]), from: peer.id, on: dial))
-        let theirs = GossipMessage.digest(TableDigest(low: 1, high: 2, cutoff: cutoff))
-        let asked = bench.handle(.message(theirs, from: peer.id, on: dial))
+        let remote = GossipMessage.digest(TableDigest(low: 1, high: 2, cutoff: cutoff))
+        let replies = bench.handle(.message(remote, from: peer.id, on: dial))
         #expect(bench.status(7) == (cutoff > 15 ? nil : .dead))
-        guard case .send(.digest(let mine), peer.id, _)? = asked.first(where: { if case .send = $0 { true } else { false } }) else {
-            Issue.record("\(asked)")
+        guard case .send(.digest(let local), peer.id, _)? = replies.first(where: { if case .send = $0 { true } else { false } }) else {
+            Issue.record("\(replies)")
             return
         }
-        #expect(mine.cutoff == cutoff)
+        #expect(local.cutoff == cutoff)
     }
 }

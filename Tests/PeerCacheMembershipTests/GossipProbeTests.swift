@@ -57,7 +57,7 @@ import PeerCacheTestTraits
         }
         let took = try #require(deadAt) - (try #require(suspectedAt))
         #expect(took >= .milliseconds(3_380) && took <= .milliseconds(3_900), "\(took)")
-        #expect(challenges == 12, "8 pushes and 4 before the verdict")
+        #expect(challenges == 12, "8 pushes and 4 more before the member is declared dead")
     }
 
     @Test func suspectThatAnswersFinalChallengeSurvives() throws {
@@ -103,21 +103,21 @@ import PeerCacheTestTraits
         #expect(full >= .milliseconds(3_380) && full <= .milliseconds(3_500), "\(full)")
         // The machine's own probe eventually adds a confirmation too.
         #expect(twice >= full && twice < alone, "\(full) \(twice) \(alone)")
-        #expect(repeated == alone, "one accuser confirms nothing")
+        #expect(repeated == alone, "repeated accusations by one peer are not confirmations")
     }
 
     @Test func relayForwardsAckOrSendsNackOnTimeout() throws {
         let (bench, connections) = try bench([3, 7])
-        let asker = try #require(connections[3])
-        let asked = bench.handle(.message(.relay(sequence: 77, target: peer.id, updates: []), from: GossipBench.id(3), on: asker))
-        let ping = try #require(asked.pings(7).last)
+        let requester = try #require(connections[3])
+        let requested = bench.handle(.message(.relay(sequence: 77, target: peer.id, updates: []), from: GossipBench.id(3), on: requester))
+        let ping = try #require(requested.pings(7).last)
         let ack = GossipMessage.ack(sequence: ping.sequence, placement: 0, updates: [])
         #expect(bench.handle(.message(ack, from: peer.id, on: try #require(connections[7]))).acks(3).map(\.sequence) == [77])
-        _ = bench.handle(.message(.relay(sequence: 78, target: peer.id, updates: []), from: GossipBench.id(3), on: asker))
+        _ = bench.handle(.message(.relay(sequence: 78, target: peer.id, updates: []), from: GossipBench.id(3), on: requester))
         let later = bench.advance(by: .milliseconds(501))
         #expect(later.sent(to: 3).contains { if case .nack(78, _) = $0 { true } else { false } })
         let unknown = GossipMessage.relay(sequence: 79, target: GossipBench.id(99), updates: [])
-        let refused = bench.handle(.message(unknown, from: GossipBench.id(3), on: asker))
+        let refused = bench.handle(.message(unknown, from: GossipBench.id(3), on: requester))
         #expect(refused.sent(to: 3).contains { if case .nack(79, _) = $0 { true } else { false } })
     }
 
@@ -127,8 +127,8 @@ import PeerCacheTestTraits
         let dead = (100..<400).map { (number: UInt64) in
             MemberUpdate(Member(GossipBench.record(number), status: .dead, cause: .crashed, since: bench.now.hlc), withRecord: true)
         }
-        let news = GossipMessage.updates(placement: 0, dead)
-        _ = bench.handle(.message(news, from: GossipBench.id(3), on: try #require(connections[3])))
+        let update = GossipMessage.updates(placement: 0, dead)
+        _ = bench.handle(.message(update, from: GossipBench.id(3), on: try #require(connections[3])))
         #expect(bench.machine.snapshot().members.count == 303)
         var failed = 0, relayed = 0
         for _ in 0..<300 {

@@ -17,9 +17,10 @@ import PeerCacheTestTraits
         var tried = bench.handle(.discovered(seeds + seeds, failed: false)).dialled
         #expect(tried.count == 3)
         for id: ConnectionID in 1...10 { tried += bench.handle(.connection(id, .refused)).dialled }
-        #expect(Set(tried) == Set(seeds), "each once before any twice")
+        #expect(Set(tried) == Set(seeds), "every seed is dialled before any is retried")
         let other = try GossipBench(6)
-        #expect(other.handle(.discovered(seeds, failed: false)).dialled != Array(tried.prefix(3)), "another peer, another order")
+        #expect(
+            other.handle(.discovered(seeds, failed: false)).dialled != Array(tried.prefix(3)), "another peer dials in a different order")
     }
 
     @Test func discoveryIsPolledFasterWhilePeersAreMissing() throws {
@@ -30,11 +31,11 @@ import PeerCacheTestTraits
         _ = bench.handle(.discovered([peer.address, GossipNetwork.address(20)], failed: false))
         _ = keepAlive(bench, connection, seconds: 20)
         let partial = keepAlive(bench, connection, seconds: 60).resolves
-        #expect((3...5).contains(partial), "a stranger in the answer: every 15 s, not \(partial)")
+        #expect((3...5).contains(partial), "discovery lists a non-member: expected every 15 s, got \(partial)")
         _ = bench.handle(.discovered([peer.address], failed: false))
         _ = keepAlive(bench, connection, seconds: 20)
-        let calm = keepAlive(bench, connection, seconds: 240).resolves
-        #expect((3...5).contains(calm), "every 60 s, not \(calm)")
+        let steady = keepAlive(bench, connection, seconds: 240).resolves
+        #expect((3...5).contains(steady), "expected every 60 s, got \(steady)")
     }
 
     /// Advances the time while the peer responds to probes, and sends a ping with a matching placement digest every second.
@@ -59,7 +60,7 @@ import PeerCacheTestTraits
         _ = bench.handle(.discovered([GossipNetwork.address(20)], failed: false))
         _ = bench.handle(.connection(2, .refused))
         let later = bench.advance(by: .seconds(30))
-        #expect(!later.dialled.contains(peer.address), "dropped by discovery: dialled no more")
+        #expect(!later.dialled.contains(peer.address), "an address dropped by discovery is no longer dialled")
     }
 
     @Test func candidatesAreBounded() throws {
@@ -86,9 +87,9 @@ import PeerCacheTestTraits
 
     @Test func foreignAddressIsSkippedAndReportedOnce() throws {
         let bench = try GossipBench()
-        let stranger = GossipNetwork.address(20)
-        _ = bench.handle(.discovered([stranger], failed: false))
-        #expect(bench.handle(.connection(1, .foreign(.cluster))).events == [.foreignPeer(stranger, .cluster)])
+        let foreign = GossipNetwork.address(20)
+        _ = bench.handle(.discovered([foreign], failed: false))
+        #expect(bench.handle(.connection(1, .foreign(.cluster))).events == [.foreignPeer(foreign, .cluster)])
         #expect(bench.advance(by: .seconds(59)).dialled.isEmpty)
         let dial = try #require(bench.nextDial())
         #expect(bench.handle(.connection(dial.id, .foreign(.cluster))).events.isEmpty)
@@ -114,7 +115,7 @@ import PeerCacheTestTraits
         let ping = { (placement: UInt64) in
             bench.handle(.message(.ping(sequence: 1, placement: placement, updates: []), from: self.peer.id, on: connection))
         }
-        #expect(digests(ping(1)) == 0, "news may be on its way")
+        #expect(digests(ping(1)) == 0, "an update may still be in flight")
         _ = bench.advance(by: .milliseconds(500))
         #expect(digests(ping(same)) == 0)
         #expect(digests(ping(1)) == 0)
@@ -133,7 +134,7 @@ import PeerCacheTestTraits
         let known = (20..<320).map { (number: UInt64) in
             Member(GossipBench.record(number, incarnation: UInt32(1 + number % 3)), status: number % 5 == 0 ? .left : .alive, since: 0)
         }
-        let teach = { (bench: GossipBench, from: UInt64, on: ConnectionID, members: [Member]) in
+        let sync = { (bench: GossipBench, from: UInt64, on: ConnectionID, members: [Member]) in
             let dated = members.map { member in
                 var member = member
                 if member.status == .left { member.since = bench.now.hlc }
@@ -141,8 +142,8 @@ import PeerCacheTestTraits
             }
             _ = bench.handle(.message(.sync(dated), from: GossipBench.id(from), on: on))
         }
-        teach(one, 7, first, Array(known[..<200]))
-        teach(other, 5, second, Array(known[100...]))
+        sync(one, 7, first, Array(known[..<200]))
+        sync(other, 5, second, Array(known[100...]))
         #expect(one.machine.snapshot().digest != other.machine.snapshot().digest)
         _ = one.advance(by: .seconds(1))
         _ = other.advance(by: .seconds(1))
@@ -195,13 +196,13 @@ import PeerCacheTestTraits
         _ = bench.advance(by: .milliseconds(20))
         let effects = bench.handle(.command(.update(metadata: [1], weight: 0)))
         #expect(effects.claims(7).compactMap(\.record).contains(bench.machine.me) && bench.machine.me.incarnation == 2)
-        #expect(bench.machine.snapshot().placed.map(\.id) == [peer.id], "weight 0 holds no slots")
+        #expect(bench.machine.snapshot().placed.map(\.id) == [peer.id], "a member with weight 0 gets no slots")
         #expect(bench.handle(.command(.update(metadata: nil, weight: 2_000))).traces == [.recordRefused(GossipBench.id(5), .weight)])
         var changed = GossipBench.record(7, incarnation: 2)
         changed.metadata = [9]
         changed.hlc = 1
-        let news = GossipMessage.sync([Member(changed, status: .alive)])
-        #expect(bench.handle(.message(news, from: peer.id, on: connection)).events == [.updated(changed)])
+        let update = GossipMessage.sync([Member(changed, status: .alive)])
+        #expect(bench.handle(.message(update, from: peer.id, on: connection)).events == [.updated(changed)])
     }
 
     // MARK: Addresses
@@ -255,7 +256,7 @@ import PeerCacheTestTraits
         other.address = peer.address
         let dial = try #require(bench.handle(.connection(GossipMachine.inbound(9), .established(other))).dialIDs.first)
         let challenge = try #require(bench.handle(.connection(dial, .established(other))).pings(7).first)
-        #expect(challenge.claims.map(\.status) == [.suspect], "we ask, nobody is dead so far")
+        #expect(challenge.claims.map(\.status) == [.suspect], "the member is challenged but not yet declared dead")
         let refuted = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
         let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [refuted])
         #expect(bench.handle(.message(ack, from: peer.id, on: old)).events == [.addressConflict(peer.id, other.id)])
@@ -277,30 +278,30 @@ import PeerCacheTestTraits
         let old = bench.accept(peer)
         var other = GossipBench.record(8)
         other.address = peer.address
-        let meet = { (accepted: UInt64) in
+        let connect = { (accepted: UInt64) in
             let effects = bench.handle(.connection(GossipMachine.inbound(accepted), .established(other)))
             return effects.dialIDs.flatMap { bench.handle(.connection($0, .established(other))) }
         }
-        _ = meet(8)
+        _ = connect(8)
         #expect(bench.advance(by: .milliseconds(401)).events == [.dead(peer.id, cause: .replaced)])
         let back = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
         let events = bench.handle(.message(.updates(placement: 0, [back]), from: peer.id, on: old)).events
         #expect(events.contains(.addressConflict(peer.id, other.id)) && bench.status(7) == .alive)
-        #expect(meet(9).pings(7).isEmpty)
+        #expect(connect(9).pings(7).isEmpty)
         #expect(bench.advance(by: .milliseconds(401)).events.isEmpty)
     }
 
-    @Test func newMemberIsDialledBackAndToldIfUnreachable() throws {
+    @Test func newMemberIsDialledBackAndNotifiedIfUnreachable() throws {
         let bench = try GossipBench()
         let connection = GossipMachine.inbound(1)
         var dials = bench.handle(.connection(connection, .established(peer))).dialIDs
         #expect(dials.count == 1)
         dials = bench.handle(.connection(dials[0], .timedOut)).dialIDs
-        #expect(dials.count == 1, "twice, as a packet may be lost")
+        #expect(dials.count == 1, "sent twice, because a packet may be lost")
         #expect(bench.handle(.connection(dials[0], .timedOut)).sent(to: 7) == [.unreachable(peer.address)])
-        let mine = GossipMessage.unreachable(GossipNetwork.address(5))
-        #expect(bench.handle(.message(mine, from: peer.id, on: connection)).events == [.addressUnreachable(GossipNetwork.address(5))])
-        #expect(bench.handle(.message(mine, from: peer.id, on: connection)).events.isEmpty, "one warning per 10 minutes")
+        let report = GossipMessage.unreachable(GossipNetwork.address(5))
+        #expect(bench.handle(.message(report, from: peer.id, on: connection)).events == [.addressUnreachable(GossipNetwork.address(5))])
+        #expect(bench.handle(.message(report, from: peer.id, on: connection)).events.isEmpty, "one warning per 10 minutes")
     }
 
     /// The process that started later gives up the ID. If both have the same start time, as clones of one snapshot do, the dialer does.
@@ -311,13 +312,13 @@ import PeerCacheTestTraits
         var me = GossipBench.record(5)
         me.hlc = 5
         let bench = try GossipBench(me: me)
-        var twin = me
-        (twin.address, twin.hlc) = (GossipNetwork.address(9), hlc)
+        var duplicate = me
+        (duplicate.address, duplicate.hlc) = (GossipNetwork.address(9), hlc)
         var id = GossipMachine.inbound(1)
         if !isInbound {
-            id = try #require(bench.handle(.discovered([twin.address], failed: false)).dialIDs.first)
+            id = try #require(bench.handle(.discovered([duplicate.address], failed: false)).dialIDs.first)
         }
-        let effects = bench.handle(.connection(id, .established(twin)))
+        let effects = bench.handle(.connection(id, .established(duplicate)))
         #expect(effects.events == (loses ? [.duplicateIdentity] : []))
         #expect(effects.contains(.close(id, .protocolError)))
         #expect(bench.machine.snapshot().members.count == 1)
@@ -328,8 +329,8 @@ import PeerCacheTestTraits
     @Test func deadMembersAreRetriedWithIncreasingIntervals() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        let verdict = Member(peer, status: .dead, cause: .silent, since: bench.now.hlc)
-        learn(verdict, bench, connection)
+        let death = Member(peer, status: .dead, cause: .silent, since: bench.now.hlc)
+        learn(death, bench, connection)
         func dials(during duration: Duration) -> Int {
             var count = 0
             for _ in 0..<Int(duration.components.seconds) {
@@ -348,8 +349,8 @@ import PeerCacheTestTraits
         #expect((9...11).contains(dials(during: .seconds(300))), "every 30 s")
     }
 
-    private func learn(_ verdict: Member, _ bench: GossipBench, _ connection: ConnectionID) {
-        let claim = MemberUpdate(verdict, withRecord: true)
+    private func learn(_ death: Member, _ bench: GossipBench, _ connection: ConnectionID) {
+        let claim = MemberUpdate(death, withRecord: true)
         _ = bench.handle(.message(.updates(placement: 0, [claim]), from: GossipBench.id(3), on: connection))
     }
 
@@ -362,8 +363,8 @@ import PeerCacheTestTraits
         let contact = bench.handle(.connection(dial.id, .established(peer)))
         #expect(contact.claims(7).contains { $0.id == peer.id && $0.status == .dead } && bench.status(7) == .dead)
         let back = GossipBench.record(7, incarnation: 2)
-        let news = MemberUpdate(Member(back, status: .alive), withRecord: false)
-        #expect(bench.handle(.message(.updates(placement: 0, [news]), from: peer.id, on: dial.id)).events == [.returned(back)])
+        let update = MemberUpdate(Member(back, status: .alive), withRecord: false)
+        #expect(bench.handle(.message(.updates(placement: 0, [update]), from: peer.id, on: dial.id)).events == [.returned(back)])
     }
 
     /// A paused member resumes with a suspicion in its socket buffers. It refutes that without knowing that it was also declared dead.
@@ -371,21 +372,21 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
-        func tells(_ effects: [GossipMachine.Effect]) -> Bool {
+        func sendsUpdate(_ effects: [GossipMachine.Effect]) -> Bool {
             effects.claims(7).contains { $0.id == peer.id && $0.status == .dead && $0.incarnation == 1 }
         }
         let back = GossipBench.record(7, incarnation: 2)
         let effects = bench.handle(.connection(1 << 62, .established(back)))
-        #expect(effects.events == [.returned(back)] && tells(effects))
+        #expect(effects.events == [.returned(back)] && sendsUpdate(effects))
         // The report is repeated until the member's next incarnation confirms it.
         _ = bench.handle(.connection(1 << 62, .resetByPeer))
         let again = try #require(bench.nextDial()).id
-        #expect(tells(bench.handle(.connection(again, .established(back)))))
-        let news = MemberUpdate(Member(GossipBench.record(7, incarnation: 3), status: .alive), withRecord: false)
-        _ = bench.handle(.message(.updates(placement: 0, [news]), from: peer.id, on: again))
+        #expect(sendsUpdate(bench.handle(.connection(again, .established(back)))))
+        let update = MemberUpdate(Member(GossipBench.record(7, incarnation: 3), status: .alive), withRecord: false)
+        _ = bench.handle(.message(.updates(placement: 0, [update]), from: peer.id, on: again))
         _ = bench.handle(.connection(again, .resetByPeer))
         let last = try #require(bench.nextDial()).id
-        #expect(!tells(bench.handle(.connection(last, .established(GossipBench.record(7, incarnation: 3))))))
+        #expect(!sendsUpdate(bench.handle(.connection(last, .established(GossipBench.record(7, incarnation: 3))))))
     }
 
     /// The member's return is first learned through another peer's gossip.
@@ -394,8 +395,8 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
         _ = bench.accept(peer)
-        let news = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: true)
-        let effects = bench.handle(.message(.updates(placement: 0, [news]), from: GossipBench.id(3), on: connection))
+        let update = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: true)
+        let effects = bench.handle(.message(.updates(placement: 0, [update]), from: GossipBench.id(3), on: connection))
         #expect(effects.claims(7).contains { $0.id == peer.id && $0.status == .dead && $0.incarnation == 1 })
     }
 

@@ -59,12 +59,12 @@ import PeerCacheTestTraits
         await withTaskGroup(of: Bool.self) { group in
             for seed in 1...4 as ClosedRange<UInt64> {
                 group.addTask {
-                    var random = SeededRandom(seed: seed), isGood = true
+                    var random = SeededRandom(seed: seed), isValid = true
                     for step in 0..<20_000 {
                         let number = Int.random(in: 0..<400, using: &random),
                             key = number % 2 == 0 ? "\(number)" : "a long key for number \(number)"
                         switch Int.random(in: 0..<100, using: &random) {
-                        case 0..<60: isGood = isGood && (near.get(key) ?? number) == number
+                        case 0..<60: isValid = isValid && (near.get(key) ?? number) == number
                         case 60..<92: near.insert(key, number, stamp: UInt64(step), bytes: 100, count: count)
                         case 92..<97: near.invalidate(key, upTo: UInt64(step))
                         case 97: store.sweep(nowMilliseconds: 5, entriesMax: 30)
@@ -72,12 +72,12 @@ import PeerCacheTestTraits
                         default: if step % 7 == 0 { store.removeAll() } else { _ = store.usage }
                         }
                         let usage = store.usage
-                        isGood = isGood && usage.entries <= 200 && usage.cost <= 60_000
+                        isValid = isValid && usage.entries <= 200 && usage.cost <= 60_000
                     }
-                    return isGood
+                    return isValid
                 }
             }
-            for await isGood in group { #expect(isGood) }
+            for await isValid in group { #expect(isValid) }
         }
         #expect(store.usage.entries == count.value && count.value > 0)
         store.removeAll()
@@ -89,22 +89,22 @@ import PeerCacheTestTraits
     @Test(.timeLimit(.minutes(1))) func readersSeeConsistentRecordsDuringWrites() async {
         let near = NearFixture(entries: 3000, cost: 1 << 30, shards: 2), count = Tracked.Count(), store = near.store
         let keys = (0..<600).map { $0 % 2 == 0 ? "\($0)" : "a key with memory of its own: \($0)" }
-        let isOver = Tracked.Count(), hits = Tracked.Count()
+        let isDone = Tracked.Count(), hits = Tracked.Count()
         await withTaskGroup(of: Bool.self) { group in
             for reader in 1...2 as ClosedRange<UInt64> {
                 group.addTask {
-                    var random = SeededRandom(seed: reader), isGood = true, found = 0, looks = 0
+                    var random = SeededRandom(seed: reader), isValid = true, found = 0, reads = 0
                     // Do a minimum number of reads, even if this task is only scheduled after the writer has finished.
-                    while isOver.value == 0 || looks < 20_000 {
-                        looks += 1
-                        if looks % 1024 == 0 { await Task.yield() }
+                    while isDone.value == 0 || reads < 20_000 {
+                        reads += 1
+                        if reads % 1024 == 0 { await Task.yield() }
                         let number = Int.random(in: 0..<keys.count, using: &random)
                         guard let value = near.get(keys[number]) else { continue }
-                        isGood = isGood && value % keys.count == number
+                        isValid = isValid && value % keys.count == number
                         found += 1
                     }
                     hits.liveCount.add(found, ordering: .relaxed)
-                    return isGood
+                    return isValid
                 }
             }
             group.addTask {
@@ -119,10 +119,10 @@ import PeerCacheTestTraits
                     if step % 10_000 == 0 { store.removeAll() }
                     if step % 256 == 0 { await Task.yield() }
                 }
-                isOver.liveCount.store(1, ordering: .relaxed)
+                isDone.liveCount.store(1, ordering: .relaxed)
                 return true
             }
-            for await isGood in group { #expect(isGood) }
+            for await isValid in group { #expect(isValid) }
         }
         #expect(hits.value > 0)
         store.sweep(nowMilliseconds: 0, entriesMax: 1)  // This releases the objects that readers had kept alive.

@@ -18,20 +18,20 @@ import PeerCacheTestTraits
         var cacheFloor: UInt64 = 0
 
         func current(_ key: String, now: UInt64) -> Int? {
-            guard let held = held[key], held.expires > now, held.stamp > cacheFloor else { return nil }
-            return held.value
+            guard let entry = held[key], entry.expires > now, entry.stamp > cacheFloor else { return nil }
+            return entry.value
         }
 
         mutating func insert(_ key: String, _ value: Int, stamp: UInt64, expires: UInt64, now: UInt64) -> NearStore.Insertion {
             guard stamp >= floors[NearFixture.hash(key) >> 52, default: 0], stamp > cacheFloor else { return .superseded }
-            if let held = held[key], held.stamp > stamp { return .superseded }
+            if let entry = held[key], entry.stamp > stamp { return .superseded }
             held[key] = expires > now ? Held(value: value, stamp: stamp, expires: expires) : nil
             return expires > now ? .stored : .notStored
         }
 
         mutating func invalidate(_ key: String, upTo stamp: UInt64) {
             floors[NearFixture.hash(key) >> 52, default: 0] = max(stamp, floors[NearFixture.hash(key) >> 52, default: 0])
-            if let held = held[key], held.stamp < stamp { self.held[key] = nil }
+            if let entry = held[key], entry.stamp < stamp { self.held[key] = nil }
         }
     }
 

@@ -180,8 +180,8 @@ import PeerCacheTestTraits
             near.insert("\(key)", key)
             for hot in 0..<20 { _ = near.get("\(hot)") }
         }
-        let kept = (0..<20).filter { (key: Int) in near.get("\(key)") != nil }.count
-        #expect(kept == 20 && near.store.usage.entries == 400)
+        let retained = (0..<20).filter { (key: Int) in near.get("\(key)") != nil }.count
+        #expect(retained == 20 && near.store.usage.entries == 400)
     }
 
     /// Frequently used keys stay cached even if they are idle during a scan of cold keys. CLOCK alone would evict them, as LRU would.
@@ -192,12 +192,12 @@ import PeerCacheTestTraits
             for key in 0..<600 where near.get("warm \(round) \(key)") == nil { near.insert("warm \(round) \(key)", key) }
         }
         for key in 0..<4000 { near.insert("cold \(key)", key) }
-        let kept = (0..<400).filter { (key: Int) in near.get("hot \(key)") != nil }.count
-        #expect(kept >= 300, "\(kept) of 400")
+        let retained = (0..<400).filter { (key: Int) in near.get("hot \(key)") != nil }.count
+        #expect(retained >= 300, "\(retained) of 400")
         // New keys are admitted once they are used often.
         for _ in 0..<8 { for key in 0..<50 where near.get("new \(key)") == nil { near.insert("new \(key)", key) } }
-        let came = (0..<50).filter { (key: Int) in near.get("new \(key)") != nil }.count
-        #expect(came >= 45, "\(came) of 50")
+        let admitted = (0..<50).filter { (key: Int) in near.get("new \(key)") != nil }.count
+        #expect(admitted >= 45, "\(admitted) of 50")
         // Writes by this process bypass the admission filter.
         for key in 0..<50 { #expect(near.insert("written \(key)", key, isWrite: true) == .stored) }
     }
@@ -218,12 +218,12 @@ import PeerCacheTestTraits
             #expect(near.insert("hostile \(key)", key, count: count, hash: 0x5555_5555_0000_0003) == .stored)
             #expect(near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key)
         }
-        let kept = (0..<500).filter { (key: Int) in near.get("ordinary \(key)") == key }.count
-        #expect(kept >= 500 - 64 && count.value <= 64 && near.store.usage.entries == kept + count.value)
+        let retained = (0..<500).filter { (key: Int) in near.get("ordinary \(key)") == key }.count
+        #expect(retained >= 500 - 64 && count.value <= 64 && near.store.usage.entries == retained + count.value)
         // Add more entries, so that the index grows while it contains the long probe sequence.
         for key in 500..<3000 { near.insert("ordinary \(key)", key) }
-        let living = (0..<10_000).filter { (key: Int) in near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key }.count
-        #expect(living == count.value && living > 0)
+        let cached = (0..<10_000).filter { (key: Int) in near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key }.count
+        #expect(cached == count.value && cached > 0)
         for key in 0..<10_000 { near.invalidate("hostile \(key)", upTo: 2, hash: 0x5555_5555_0000_0003) }
         #expect(count.value == 0)
     }

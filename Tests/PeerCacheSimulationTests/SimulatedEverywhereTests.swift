@@ -16,10 +16,10 @@ import PeerCacheTestTraits
     /// With these mutants, a new instance can get an older value from a peer that does not know it, or that the reloading instance does not
     /// know.
     @Test(arguments: [SimulatedEverywhere.Mutant.answersStrangers, .confirmsToAll]) func mutantsAreDetected(
-        mistake: SimulatedEverywhere.Mutant
+        mutant: SimulatedEverywhere.Mutant
     ) {
         let seeds = (1...60 as ClosedRange<UInt64>).lazy.filter { seed in
-            var simulation = SimulatedEverywhere(seed: seed, mistake: mistake)
+            var simulation = SimulatedEverywhere(seed: seed, mistake: mutant)
             simulation.run()
             return simulation.problem != nil
         }

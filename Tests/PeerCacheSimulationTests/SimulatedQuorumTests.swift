@@ -9,15 +9,15 @@ import PeerCacheTestTraits
     /// register that is allowed to lose its value.
     @Test(arguments: QuorumScenario.Profile.allCases) func historiesAreLinearizable(_ profile: QuorumScenario.Profile) throws {
         let placements = try Self.placements.get()
-        var figures = QuorumStatistics()
+        var statistics = QuorumStatistics()
         for seed in UInt64(1)...25 {
             var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: profile), placements: placements)
             try simulation.run()
-            figures.add(simulation.statistics)
+            statistics.add(simulation.statistics)
             if let problem = simulation.problem { Issue.record("seed \(seed), profile \(profile): \(problem)") }
         }
         // Make sure that the simulation actually exercised the cache.
-        #expect(figures.writes > 0 && figures.hits > 0 && figures.votes > 0)
+        #expect(statistics.writes > 0 && statistics.hits > 0 && statistics.votes > 0)
     }
 
     /// Each seed could leave a slot unavailable after all peers have returned:

@@ -134,7 +134,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(scenario.seed)")
-        let figures = simulation.statistics
-        #expect(figures.joins + figures.leaves + figures.splits > 0 && figures.pages > 0 && figures.hits > 0)
+        let statistics = simulation.statistics
+        #expect(statistics.joins + statistics.leaves + statistics.splits > 0 && statistics.pages > 0 && statistics.hits > 0)
     }
 }

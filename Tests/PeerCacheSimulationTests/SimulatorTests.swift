@@ -45,12 +45,12 @@ import PeerCacheTestTraits
         var received: [[UInt8]] = []
         for number in 0..<200 {
             network.send(.frame([UInt8(number)]), bytes: number % 10 == 0 ? 30_000 : 60, on: stream, from: number % 2)
-            while let happening = network.next(until: network.time + 20_000_000) {
-                if case .delivered(.frame(let frame), _, let end) = happening { received.append(frame + [UInt8(end)]) }
+            while let event = network.next(until: network.time + 20_000_000) {
+                if case .delivered(.frame(let frame), _, let end) = event { received.append(frame + [UInt8(end)]) }
             }
         }
-        while let happening = network.next(until: network.time + 3_600_000_000_000) {
-            if case .delivered(.frame(let frame), _, let end) = happening { received.append(frame + [UInt8(end)]) }
+        while let event = network.next(until: network.time + 3_600_000_000_000) {
+            if case .delivered(.frame(let frame), _, let end) = event { received.append(frame + [UInt8(end)]) }
         }
         for end in 0...1 {
             let expected = (0..<200).filter { $0 % 2 != end }.map { UInt8($0) }

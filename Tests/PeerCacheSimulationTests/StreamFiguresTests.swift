@@ -8,8 +8,8 @@ import PeerCacheTestTraits
     private static let seed = Seeds.chosen(1...1)[0]
 
     private func expect(_ measured: Int, near percent: Double, _ what: String) {
-        let figure = Double(measured) / 1_000
-        #expect(abs(figure - percent) <= 5, "\(what): \(figure) % instead of \(percent) %, PEERCACHE_SEED=\(Self.seed)")
+        let actual = Double(measured) / 1_000
+        #expect(abs(actual - percent) <= 5, "\(what): \(actual) % instead of \(percent) %, PEERCACHE_SEED=\(Self.seed)")
     }
 
     @Test func probesOnOneConnectionAreDelayedAsMeasured() {

@@ -55,10 +55,10 @@ private final class SharedClock: Sendable {
                 max(stamp, Stamp(clock: $0.clock + 1, origin: origin))
             }
         case 40..<80:
-            let isWhole = store.withValue(key.id, bytes, now: now) { info, value in
+            let isIntact = store.withValue(key.id, bytes, now: now) { info, value in
                 value.withUnsafeBytes { $0.count == info.valueBytes && $0.first == $0.last && ($0.isEmpty || $0[$0.count / 2] == $0[0]) }
             }
-            if isWhole == false { return "a torn value" }
+            if isIntact == false { return "a torn value" }
         case 80..<89: _ = store.applyTombstone(key.id, bytes, stamp: stamp, keep: Tick(now.value &+ 100), now: now)
         case 90: store.raiseClearWatermark(cache, to: Stamp(clock: stamp.clock &- 5000, origin: 0))
         case 89: try? store.setQuota(cache, Bool.random(using: &random) ? nil : 1)

@@ -12,7 +12,7 @@ import PeerCacheTestTraits
         let store = try ByteStore(limit: 16 << 20, shards: nil), now = Tick(1_000)
         let caches = [try store.register("a"), try store.register("b")]
         for slot in Slot.all { store.adopt(slot) }
-        var random = SeededRandom(seed: count), held = Set<UInt64>()
+        var random = SeededRandom(seed: count), stored = Set<UInt64>()
         for number in 0..<count {
             // Concentrate most of the keys in a few buckets.
             let spread = UInt64.random(in: 0...3, using: &random) == 0 ? UInt64.max : 0x001F_FFFF_FFFF_FFFF
@@ -26,7 +26,7 @@ import PeerCacheTestTraits
                     default: store.apply(id, key.bytes, value: key.bytes, stamp: stamp, ttl: nil, kind: .explicit, now: now)
                     }
                 // The values with a TTL will have expired by the time the keys are listed.
-                if result == .stored, number % 5 > 2, Slot(hash: id.hash).index != 5 { held.insert(number) }
+                if result == .stored, number % 5 > 2, Slot(hash: id.hash).index != 5 { stored.insert(number) }
             }
         }
         #expect(store.memory.evictions == 0)
@@ -42,7 +42,7 @@ import PeerCacheTestTraits
             next = page.next
             pages += 1
         }
-        #expect(keys.count == held.count && Set(keys) == held)
+        #expect(keys.count == stored.count && Set(keys) == stored)
         #expect(pages > 1 || count < 30_000)
     }
 }

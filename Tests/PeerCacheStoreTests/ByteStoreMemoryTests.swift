@@ -23,10 +23,10 @@ import PeerCacheTestTraits
         // From least to most recently used, the order is now 1, 4, 0, 2, 3.
         fixture.apply(keys[5], Fixture.stamp(11), bytes: 120_000)
         fixture.apply(keys[6], Fixture.stamp(12), bytes: 120_000)
-        let held = keys.map { fixture.held($0) != nil }
-        let ofSix = [true, false, true, true, true, true, true]
-        let ofFive = [true, false, true, true, false, true, true]
-        #expect(held == (fixture.store.memory.evictions == 1 ? ofSix : ofFive))
+        let isStored = keys.map { fixture.held($0) != nil }
+        let sixStored = [true, false, true, true, true, true, true]
+        let fiveStored = [true, false, true, true, false, true, true]
+        #expect(isStored == (fixture.store.memory.evictions == 1 ? sixStored : fiveStored))
         #expect(fixture.guardStamp(keys[1]) >= Fixture.stamp(1))
     }
 
@@ -148,7 +148,7 @@ import PeerCacheTestTraits
         #expect(fixture.store.usage(of: fixture.cache).bytes <= (1 << 20) / 20)
         #expect(fixture.held(fixture.key("0")) == nil)
         #expect(fixture.held(fixture.key("999")) != nil)
-        #expect(fixture.apply(fixture.key("0"), Fixture.stamp(0)) == .discarded, "its floor keeps the removal")
+        #expect(fixture.apply(fixture.key("0"), Fixture.stamp(0)) == .discarded, "the watermark still rejects older writes")
         #expect(fixture.store.memory.collections > 0)
     }
 

@@ -68,15 +68,15 @@ import PeerCacheTestTraits
             while store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) {}
             #expect(store.memory.counted <= store.memory.limit)  // The limit may be higher than requested, because it has a minimum.
             try #require(store.checkInvariants() == nil)
-            var kept = 0
+            var survivors = 0
             for number in 0..<4000 {
                 let key = TestKey("\(number)", hash: publicHash("\(number)"), cache: cache)
-                guard let held = store.withValue(key.id, key.bytes, now: StoreFixture.now, { $1.withUnsafeBytes { Array($0) } })
+                guard let actual = store.withValue(key.id, key.bytes, now: StoreFixture.now, { $1.withUnsafeBytes { Array($0) } })
                 else { continue }
-                kept += 1
-                try #require(held == value(number), "value \(number) at a limit of \(limit)")
+                survivors += 1
+                try #require(actual == value(number), "value \(number) at a limit of \(limit)")
             }
-            #expect(kept > 200)
+            #expect(survivors > 200)
         }
     }
 
@@ -142,11 +142,11 @@ import PeerCacheTestTraits
             fixture.apply(fixture.key("\(number)"), StoreFixture.stamp(number), bytes: number % 5 == 0 ? 5000 : 50, ttl: .seconds(100))
         }
         for number in 0..<20_000 where number % 16 != 0 { _ = fixture.drop(fixture.key("\(number)")) }
-        let kept = fixture.store.memory
+        let baseline = fixture.store.memory
         fixture.store.setLimit(8 << 20)
         while fixture.store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) {}
         #expect(fixture.store.memory.counted <= 8 << 20)
-        #expect(fixture.store.memory.entries > kept.entries * 2 / 3, "\(kept) \(fixture.store.memory)")
+        #expect(fixture.store.memory.entries > baseline.entries * 2 / 3, "\(baseline) \(fixture.store.memory)")
         #expect(fixture.store.checkInvariants() == nil)
         #expect(fixture.store.expire(now: Tick(StoreFixture.now.value &+ 5000), entriesMax: .max) > 0)
         #expect(fixture.store.memory.entries == 0)

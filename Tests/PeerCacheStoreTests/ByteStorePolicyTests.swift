@@ -167,11 +167,11 @@ import PeerCacheTestTraits
         try subject.store.setQuota(cache, 2 << 20)
         let before = subject.store.memory.entries
         for number in 0..<40_000 { _ = subject.get(number % 3000, cache) }
-        var held = [Int](repeating: 0, count: 8)
+        var counts = [Int](repeating: 0, count: 8)
         for number in 0..<8000 where subject.store.held(subject.key(number, cache).id, subject.key(number, cache).bytes) != nil {
-            held[subject.key(number, cache).id.slot.index / (Slot.count / 8)] += 1
+            counts[subject.key(number, cache).id.slot.index / (Slot.count / 8)] += 1
         }
-        #expect(held.allSatisfy { (before / 8 / 2...before / 8 * 2).contains($0) }, "\(held) of \(before)")
+        #expect(counts.allSatisfy { (before / 8 / 2...before / 8 * 2).contains($0) }, "\(counts) of \(before)")
     }
 
     /// Frequently used values keep their priority when their cache gets a quota.

@@ -34,13 +34,13 @@ import PeerCacheTestTraits
         let key = fixture.key("a")
         fixture.apply(key, StoreFixture.stamp(1), bytes: byteCount)
         for limit in [byteCount - 1, byteCount, .max] {
-            var seen: [(held: Int, got: Int)] = []
+            var seen: [(stored: Int, copied: Int)] = []
             let isHit = fixture.store.visit(key.id, key.bytes, now: StoreFixture.now, upTo: limit) {
                 seen.append(($0.valueBytes, $1.byteCount))
             }
             // Short values are copied to the reader's stack anyway, so they are passed regardless of the limit.
-            let isShown = byteCount <= limit || byteCount < 1000
-            #expect(isHit && seen.count == 1 && seen.first?.held == byteCount && seen.first?.got == (isShown ? byteCount : 0))
+            let isCopied = byteCount <= limit || byteCount < 1000
+            #expect(isHit && seen.count == 1 && seen.first?.stored == byteCount && seen.first?.copied == (isCopied ? byteCount : 0))
         }
     }
 

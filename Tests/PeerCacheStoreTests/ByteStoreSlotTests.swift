@@ -30,19 +30,19 @@ import PeerCacheTestTraits
     @Test func transferIgnoresExistingWatermarksOfSlot() throws {
         let fixture = try Fixture(), store = fixture.store
         let other = try store.register("others")
-        func raiseFloors(to milliseconds: Int) {
+        func raiseWatermarks(to milliseconds: Int) {
             for bucket in BucketIndex.all(of: fixture.slot) { store.raiseWatermark(of: bucket, to: Fixture.stamp(milliseconds)) }
         }
         let first = fixture.key("first"), second = fixture.key("second")
         var foreign = fixture.key("foreign")
         foreign.id.cache = other
-        raiseFloors(to: 100)
+        raiseWatermarks(to: 100)
         #expect(fixture.apply(first, Fixture.stamp(50)) == .discarded)
         store.beginTransfer(fixture.slot, [fixture.cache])
         #expect(fixture.apply(first, Fixture.stamp(50)) == .stored)
         #expect(fixture.apply(foreign, Fixture.stamp(99)) == .discarded)
         // One source sends its watermark, and another source that missed the removal sends an older entry.
-        raiseFloors(to: 70)
+        raiseWatermarks(to: 70)
         #expect(fixture.apply(second, Fixture.stamp(60)) == .discarded)
         #expect(fixture.apply(second, Fixture.stamp(80)) == .stored)
         let isDropped = fixture.drop(second)
@@ -88,7 +88,7 @@ import PeerCacheTestTraits
         fixture.apply(key, Fixture.stamp(5))
         #expect(!fixture.store.isEmpty(fixture.slot))
         let isDropped = fixture.drop(key)
-        #expect(isDropped && !fixture.store.isEmpty(fixture.slot), "what was dropped counts against what others hold")
+        #expect(isDropped && !fixture.store.isEmpty(fixture.slot), "the watermark must remain to reject older entries from other peers")
         fixture.store.release(fixture.slot)
         #expect(fixture.store.isEmpty(fixture.slot))
         fixture.store.adopt(fixture.slot)
@@ -105,7 +105,7 @@ import PeerCacheTestTraits
         #expect(fixture.store.watermark(of: first) == Fixture.stamp(5))
         #expect(fixture.store.watermark(of: second) == .zero)
         fixture.store.raiseWatermark(of: BucketIndex(hash: .max), to: Fixture.stamp(5))
-        #expect(fixture.store.watermark(of: BucketIndex(hash: .max)) == .zero, "an absent slot has no floors")
+        #expect(fixture.store.watermark(of: BucketIndex(hash: .max)) == .zero, "an absent slot has no watermarks")
     }
 
     @Test func iterationSeesStableEntriesOnceDespiteWritesBetweenBuckets() throws {
@@ -120,8 +120,8 @@ import PeerCacheTestTraits
                 for _ in 0..<40 {
                     written += 1
                     fixture.apply(fixture.key("new \(written)"), Fixture.stamp(written))
-                    let gone = fixture.key("new \(Int.random(in: 1...written, using: &random))")
-                    _ = fixture.drop(gone)
+                    let victim = fixture.key("new \(Int.random(in: 1...written, using: &random))")
+                    _ = fixture.drop(victim)
                 }
             }
             let hashes = seen.map(\.id.hash)
@@ -167,11 +167,11 @@ import PeerCacheTestTraits
     @Test func equalKeysInDifferentCachesAreSeparateEntries() throws {
         let fixture = try Fixture()
         let other = try fixture.store.register("carts")
-        let (mine, theirs) = (TestKey("a", hash: 1, cache: fixture.cache), TestKey("a", hash: 1, cache: other))
-        fixture.apply(mine, Fixture.stamp(1))
-        fixture.apply(theirs, Fixture.stamp(2))
-        #expect(fixture.held(mine)?.stamp == Fixture.stamp(1))
-        #expect(fixture.held(theirs)?.stamp == Fixture.stamp(2))
+        let (ownKey, otherKey) = (TestKey("a", hash: 1, cache: fixture.cache), TestKey("a", hash: 1, cache: other))
+        fixture.apply(ownKey, Fixture.stamp(1))
+        fixture.apply(otherKey, Fixture.stamp(2))
+        #expect(fixture.held(ownKey)?.stamp == Fixture.stamp(1))
+        #expect(fixture.held(otherKey)?.stamp == Fixture.stamp(2))
     }
 
     @Test func clearedEntriesMissImmediatelyAndAreSweptLater() throws {
@@ -180,16 +180,16 @@ import PeerCacheTestTraits
         let keys = (0..<2000).map { fixture.key("\($0)") }
         for (number, key) in keys.enumerated() { fixture.apply(key, Fixture.stamp(number)) }
         fixture.apply(TestKey("a", hash: 1, cache: other), Fixture.stamp(0))
-        let floor = Fixture.stamp(1500)
-        fixture.store.raiseClearWatermark(fixture.cache, to: floor)
+        let watermark = Fixture.stamp(1500)
+        fixture.store.raiseClearWatermark(fixture.cache, to: watermark)
         fixture.store.raiseClearWatermark(fixture.cache, to: Fixture.stamp(3))
-        #expect(fixture.store.clearWatermark(fixture.cache) == floor)
+        #expect(fixture.store.clearWatermark(fixture.cache) == watermark)
         #expect(fixture.read(keys[1500]) == nil)
         #expect(fixture.held(keys[0]) == nil)
         #expect(fixture.read(keys[1501]) != nil)
-        #expect(fixture.apply(keys[0], floor) == .discarded)
-        #expect(fixture.apply(keys[0], Stamp(clock: floor.clock, origin: 2)) == .stored)
-        #expect(fixture.store.memory.entries == 2001, "nothing but the written key was swept yet")
+        #expect(fixture.apply(keys[0], watermark) == .discarded)
+        #expect(fixture.apply(keys[0], Stamp(clock: watermark.clock, origin: 2)) == .stored)
+        #expect(fixture.store.memory.entries == 2001, "only the written key has been swept so far")
         var sweeps = 0
         while fixture.store.sweep(now: Fixture.now, bytesMax: 20_000) { sweeps += 1 }
         #expect(sweeps > 3)

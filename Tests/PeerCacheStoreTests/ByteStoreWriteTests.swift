@@ -62,7 +62,7 @@ import PeerCacheTestTraits
         let key = fixture.key("a")
         fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(3))
         let value: [UInt8] = [1]
-        func set(_ stamp: Stamp) -> (WriteResult, Stamp, guardStamp: Stamp) {
+        func set(_ stamp: Stamp) -> (WriteResult, Stamp, latestKnownStamp: Stamp) {
             var seen = Stamp.zero
             let (result, final) = fixture.store.set(
                 key.id, key.bytes, value: value, ttl: nil, now: Fixture.now
@@ -147,10 +147,10 @@ import PeerCacheTestTraits
             guard let ticks else { continue }
             #expect(fixture.read(key, now: Tick(Fixture.now.value &+ ticks &- 1)) != nil)
             #expect(fixture.read(key, now: Tick(Fixture.now.value &+ ticks)) == nil)
-            #expect(fixture.held(key) != nil, "expired entries are held until they are dropped")
+            #expect(fixture.held(key) != nil, "expired entries are stored until they are dropped")
         }
         fixture.apply(key, Fixture.stamp(9000), ttl: .seconds(1 << 40))
-        #expect(fixture.read(key, now: Tick(Fixture.now.value &- 1000)) != nil, "a clock stepped back does not end the longest life")
+        #expect(fixture.read(key, now: Tick(Fixture.now.value &- 1000)) != nil, "a backward clock step does not expire the longest TTL")
     }
 
     @Test func collidingKeysEvictEachOtherWithoutGrowingIndex() throws {
@@ -163,7 +163,7 @@ import PeerCacheTestTraits
         #expect(fixture.store.memory.entries <= 36 && fixture.store.memory.entries >= 24)
         #expect(fixture.store.checkInvariants() == nil)
         #expect(fixture.contents(of: fixture.slot).count == fixture.store.memory.entries)
-        #expect(fixture.store.memory.counted < 4 << 20, "the index does not grow for them")
+        #expect(fixture.store.memory.counted < 4 << 20, "the index does not grow for colliding hashes")
     }
 
     @Test func manyKeysInOneSlotAreAllStored() throws {

@@ -109,9 +109,9 @@ import PeerCacheTestTraits
             }
             replica.fill(round * 500..<round * 500 + 500, in: replica.products)
         }
-        let kept = (0..<200).map { replica.key($0, in: replica.sessions) }.map { replica.store.held($0.id, $0.bytes) != nil }
-        #expect(kept.prefix(20).allSatisfy { $0 })
-        #expect(kept.dropFirst(20).count { $0 } < 90, "Most idle entries are evicted.")
+        let isStored = (0..<200).map { replica.key($0, in: replica.sessions) }.map { replica.store.held($0.id, $0.bytes) != nil }
+        #expect(isStored.prefix(20).allSatisfy { $0 })
+        #expect(isStored.dropFirst(20).count { $0 } < 90, "Most idle entries are evicted.")
         #expect(reads.drain(placement, me: ids[0], copies: { _ in 2 }).isEmpty)
     }
 

@@ -21,7 +21,7 @@ import PeerCacheTestTraits
         let store = try ByteStore(limit: limit, policy: policy, shards: nil), cache = try store.register("users")
         store.adoptAll()
         let value = [UInt8](repeating: 1, count: requests.reduce(0) { max($0, $1.bytes) })
-        var hits = 0, outlook = MissRatioEstimate()
+        var hits = 0, delta = MissRatioEstimate()
         for (number, request) in requests.enumerated() {
             let milliseconds = StoreFixture.milliseconds + UInt64(number / 64), now = Tick(milliseconds: milliseconds)
             if number.isMultiple(of: 10_000) { _ = store.missRatioEstimate(store.memory) }
@@ -35,17 +35,18 @@ import PeerCacheTestTraits
                 }
             }
         }
-        outlook = store.missRatioEstimate(store.memory)
+        delta = store.missRatioEstimate(store.memory)
         let count = Double(requests.count), ratio = Double(hits) / count
-        return (ratio, ratio - outlook.lostByHalf / count, ratio + outlook.gainedByDouble / count)
+        return (ratio, ratio - delta.lostByHalf / count, ratio + delta.gainedByDouble / count)
     }
 
     private func compare(_ requests: [Request], limit: Int, _ policy: PolicyKind, _ name: String) throws {
-        let said = try Self.replay(requests, limit: limit, policy)
+        let estimate = try Self.replay(requests, limit: limit, policy)
         let half = try Self.replay(requests, limit: limit / 2, policy).hits,
             double = try Self.replay(requests, limit: 2 * limit, policy).hits
-        #expect(abs(said.half - half) <= 0.02, "\(name): half the memory hits \(half), said was \(said.half)")
-        #expect(abs(said.double - double) <= 0.02, "\(name): double the memory hits \(double), said was \(said.double)")
+        #expect(abs(estimate.half - half) <= 0.02, "\(name): hit ratio with half the memory is \(half), estimated \(estimate.half)")
+        #expect(
+            abs(estimate.double - double) <= 0.02, "\(name): hit ratio with double the memory is \(double), estimated \(estimate.double)")
     }
 
     /// As in most applications, a few keys are hot and some are only read once. The store has 12 MiB, because below about 10 MiB the sample

@@ -46,13 +46,13 @@ import PeerCacheTestTraits
         }
 
         /// Returns the number of keys that miss, and the fraction of those for which the store reports the given cause.
-        func misses(_ kind: String, _ fate: RemovalCause?) -> (count: Int, right: Double) {
+        func misses(_ kind: String, _ cause: RemovalCause?) -> (count: Int, right: Double) {
             var misses = 0, right = 0
             for number in 0..<RemovalCauseTests.count {
                 with(kind, number) { id, key in
                     if store.visit(id, key, now: now, { _, _ in }) { return }
                     misses += 1
-                    if store.past(id, key, now: now)?.cause == fate { right += 1 }
+                    if store.past(id, key, now: now)?.cause == cause { right += 1 }
                 }
             }
             return (misses, Double(right) / Double(max(1, misses)))

@@ -101,22 +101,22 @@ import PeerCacheTestTraits
     }
 
     /// Version 5 has the higher stamp, but it must lose the repair, whichever replica has it.
-    @Test(arguments: [true, false]) func repairKeepsAndSendsHigherVersion(isHigherHere: Bool) throws {
-        let (here, there) = (try fixture(), try fixture()), key = here.key("a")
+    @Test(arguments: [true, false]) func repairKeepsAndSendsHigherVersion(isLocalHigher: Bool) throws {
+        let (local, remote) = (try fixture(), try fixture()), key = local.key("a")
         let (high, low) = (Write(version: 7, stamp: 12), Write(version: 5, stamp: 15))
-        apply(isHigherHere ? high : low, key, here)
-        apply(isHigherHere ? low : high, key, there)
-        let pull = PullRequest(slots: [here.slot], bucket: key.id.bucket.index % BucketIndex.perSlot, isBucketOnly: true)
-        let page = try #require(there.store.transferBatch(pull, now: StoreFixture.now) { _ in Array("users".utf8) })
+        apply(isLocalHigher ? high : low, key, local)
+        apply(isLocalHigher ? low : high, key, remote)
+        let pull = PullRequest(slots: [local.slot], bucket: key.id.bucket.index % BucketIndex.perSlot, isBucketOnly: true)
+        let page = try #require(remote.store.transferBatch(pull, now: StoreFixture.now) { _ in Array("users".utf8) })
         let context = BatchContext(
-            cache: { _ in here.cache }, holds: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
+            cache: { _ in local.cache }, holds: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
             now: StoreFixture.now)
         var shipped: [Stamp] = []
         _ = try page.withUnsafeBytes { bytes in
-            try here.store.repair(key.id.bucket, with: bytes, context) { _, _, info, _ in shipped.append(info.stamp) }
+            try local.store.repair(key.id.bucket, with: bytes, context) { _, _, info, _ in shipped.append(info.stamp) }
         }
-        #expect(held(key, here) == high)
-        #expect(shipped == (isHigherHere ? [StoreFixture.stamp(12)] : []))
+        #expect(held(key, local) == high)
+        #expect(shipped == (isLocalHigher ? [StoreFixture.stamp(12)] : []))
     }
 
     @Test func quorumReadReturnsHigherVersionAndWritesItBack() throws {

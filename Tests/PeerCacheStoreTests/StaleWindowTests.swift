@@ -28,8 +28,8 @@ import PeerCacheTestTraits
         // To read only fresh values, a caller adds the stale window to the current time.
         #expect(fixture.read(key, now: end.earlier(by: 1).later(by: Self.ticks)) != nil)
         #expect(fixture.read(key, now: end.later(by: Self.ticks)) == nil)
-        #expect(fixture.read(key, now: end.later(by: Self.ticks - 1)) != nil, "it has expired, and is there")
-        #expect(fixture.apply(key, Fixture.stamp(1), ttl: .zero) == .stored, "it has expired at once")
+        #expect(fixture.read(key, now: end.later(by: Self.ticks - 1)) != nil, "the entry has expired but is still readable")
+        #expect(fixture.apply(key, Fixture.stamp(1), ttl: .zero) == .stored, "an entry that expires immediately is stored")
         #expect(fixture.apply(key, Fixture.stamp(2), ttl: nil) == .stored)
         #expect(fixture.held(key)?.expiry == nil)
     }
@@ -67,7 +67,7 @@ import PeerCacheTestTraits
     @Test func absenceIsReplacedByNewerWriteButNotByOlderLoad() throws {
         let fixture = try fixture(), key = fixture.key("a")
         #expect(fixture.apply(key, Fixture.stamp(1)) == .stored)
-        #expect(applyAbsence(fixture, key, Fixture.stamp(5)) == .stored, "it replaces what the loader does not have any more")
+        #expect(applyAbsence(fixture, key, Fixture.stamp(5)) == .stored, "the absence replaces a value that the loader no longer returns")
         #expect(fixture.read(key) == nil)
         let info = try #require(fixture.held(key))
         #expect(info.isAbsence && info.isTombstone && info.valueBytes == 0 && info.expiry == Fixture.now.later(by: 60_005 / 64))

@@ -113,8 +113,8 @@ struct StoreModel {
     }
 
     private func refusal(_ key: TestKey, _ stamp: Stamp) -> WriteResult? {
-        let guardStamp = guardStamp(key)
-        if stamp > guardStamp { return nil }
+        let known = guardStamp(key)
+        if stamp > known { return nil }
         guard let entry = visible(key) else { return .discarded }
         return entry.info.stamp == stamp ? .stored : .superseded
     }

@@ -96,9 +96,9 @@ private struct ModelRun {
     }
 
     /// Returns whether the values are equal. If not, it records an issue, and the caller ends the run.
-    private func agree<T: Equatable>(_ theirs: T, _ ours: T, _ what: String) -> Bool {
-        if theirs == ours { return true }
-        Issue.record("\(what): store \(theirs), model \(ours), step \(step). Replay: PEERCACHE_SEED=\(seed)")
+    private func agree<T: Equatable>(_ actual: T, _ expected: T, _ what: String) -> Bool {
+        if actual == expected { return true }
+        Issue.record("\(what): store \(actual), model \(expected), step \(step). Replay: PEERCACHE_SEED=\(seed)")
         return false
     }
 
@@ -141,7 +141,7 @@ private struct ModelRun {
             store.raiseClearWatermark(key.id.cache, to: stamp)
             model.cacheFloors[key.id.cache] = max(stamp, model.cacheFloors[key.id.cache] ?? .zero)
             // If the model infers the victims from missing keys, sweep first, so that cleared entries are not mistaken for victims.
-            return agree(store.clearWatermark(key.id.cache), model.cacheFloors[key.id.cache] ?? .zero, "cache floor")
+            return agree(store.clearWatermark(key.id.cache), model.cacheFloors[key.id.cache] ?? .zero, "clear watermark")
                 && (isExact || sweep(evictionsBefore: store.memory.evictions))
         }
     }
@@ -170,10 +170,10 @@ private struct ModelRun {
     private mutating func write(_ key: TestKey, _ content: StoreModel.Content, stamp: Stamp?) -> Bool {
         expireBeforeWrite(key)
         let before = store.memory.evictions
-        var guardSeen: Stamp? = nil
+        var knownStamp: Stamp? = nil
         let next = nextClock()
         let mint: (Stamp) -> Stamp = {
-            guardSeen = $0
+            knownStamp = $0
             return Stamp(clock: max(next, $0.clock + 1), origin: 9)
         }
         var result: WriteResult
@@ -193,9 +193,9 @@ private struct ModelRun {
         clock = max(clock, final.clock)
         let evictions = evictions(since: before, sparing: key)
         let expected = model.write(key, final, content, isMinted: stamp == nil, evictions: evictions, now: now)
-        if stamp == nil, result != .notReplica, guardSeen == nil { return agree(true, false, "mint was not called") }
+        if stamp == nil, result != .notReplica, knownStamp == nil { return agree(true, false, "mint was not called") }
         return agree(result, expected, "write of \(content) at \(final), \(evictions)")
-            && quotasAreKept() && agree(store.held(key.id, bytes), model.visible(key)?.info, "held after write")
+            && quotasAreKept() && agree(store.held(key.id, bytes), model.visible(key)?.info, "entry after write")
     }
 
     /// Expires entries in the model as a write does in the store. A write drops only a few, so a larger backlog is expired explicitly.
@@ -227,11 +227,11 @@ private struct ModelRun {
     private func evictions(since before: Int, sparing spared: TestKey?) -> StoreModel.Evictions {
         let count = store.memory.evictions - before
         if isExact || count == 0 { return .leastRecent(count) }
-        let gone = model.held.keys.filter { $0 != spared && store.held($0.id, $0.bytes) == nil }
-        if gone.count != count {
-            Issue.record("\(gone.count) entries are gone, \(count) evicted, step \(step). PEERCACHE_SEED=\(seed)")
+        let evicted = model.held.keys.filter { $0 != spared && store.held($0.id, $0.bytes) == nil }
+        if evicted.count != count {
+            Issue.record("\(evicted.count) entries are missing, \(count) evicted, step \(step). PEERCACHE_SEED=\(seed)")
         }
-        return .keys(gone)
+        return .keys(evicted)
     }
 
     private func quotasAreKept() -> Bool {
@@ -276,13 +276,13 @@ private struct ModelRun {
             model.evict(evictions(since: before, sparing: nil), sparing: nil)
         } else if store.memory.evictions > before {
             // The sweep also made room for a sketch. Some of its victims may have been cleared anyway.
-            let gone = model.held.filter { !cleared.isCleared($0.key, $0.value) && store.held($0.key.id, $0.key.bytes) == nil }
-            guard agree(gone.count <= store.memory.evictions - before, true, "evictions of a sweep") else { return false }
-            model.evict(.keys(Array(gone.keys)), sparing: nil)
+            let evicted = model.held.filter { !cleared.isCleared($0.key, $0.value) && store.held($0.key.id, $0.key.bytes) == nil }
+            guard agree(evicted.count <= store.memory.evictions - before, true, "evictions of a sweep") else { return false }
+            model.evict(.keys(Array(evicted.keys)), sparing: nil)
         }
         while model.hasTooManyTombstones, let key = model.oldest(tombstones: true, sparing: nil) { model.drop(key) }
         model.dropAll { key, entry in cleared.isCleared(key, entry) }
-        return agree(left, false, "work left after a sweep without bound")
+        return agree(left, false, "work left after an unbounded sweep")
     }
 
     private mutating func forget(_ slot: Slot) -> Bool {
@@ -293,7 +293,7 @@ private struct ModelRun {
             store.adopt(slot)
             model.slots.insert(slot.index)
         }
-        return agree(store.isHeld(slot), model.slots.contains(slot.index), "held slot")
+        return agree(store.isHeld(slot), model.slots.contains(slot.index), "slot is stored")
     }
 
     private mutating func iterate(_ slot: Slot) -> Bool {
@@ -323,7 +323,7 @@ private struct ModelRun {
     private func everythingAgrees() -> Bool {
         guard agree(store.checkInvariants(), nil, "invariants") else { return false }
         for key in keys where store.held(key.id, key.bytes) != model.visible(key)?.info {
-            return agree(store.held(key.id, key.bytes), model.visible(key)?.info, "held of \(key)")
+            return agree(store.held(key.id, key.bytes), model.visible(key)?.info, "entry for \(key)")
         }
         for cache in caches {
             var usage = CacheUsage()
@@ -339,7 +339,7 @@ private struct ModelRun {
             guard agree(store.usage(of: cache), usage, "usage") else { return false }
         }
         let memory = store.memory
-        return agree(memory.counted <= memory.limit, true, "bound") && agree(memory.slotsHeld, model.slots.count, "slots held")
+        return agree(memory.counted <= memory.limit, true, "bound") && agree(memory.slotsHeld, model.slots.count, "slot count")
             && agree(memory.entries + memory.tombstones, model.held.count, "entries")
     }
 }

@@ -86,10 +86,10 @@ import PeerCacheTestTraits
         #expect(store(loaded, tags: [tag(-1)], at: 3, kind: .fill) == .discarded)
         #expect(store(loaded, tags: [tag(-1)], at: 30, kind: .fill) == .stored)
         // An old value from a handoff is accepted, because the previous owner has already checked its tags.
-        let handedOver = fixture.key("handed over", slot: Slot(index: 1))
+        let handedOff = fixture.key("handed over", slot: Slot(index: 1))
         if let slot = Slot(index: 1) { fixture.store.adopt(slot) }
-        store(handedOver, tags: [tag(-2)], at: 1)
-        #expect(fixture.read(handedOver) != nil)
+        store(handedOff, tags: [tag(-2)], at: 1)
+        #expect(fixture.read(handedOff) != nil)
     }
 
     @Test func transferredValueWithARemovedTagDoesNotRejectOlderValues() {

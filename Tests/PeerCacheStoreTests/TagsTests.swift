@@ -108,12 +108,12 @@ import PeerCacheTestTraits
         for tag in 0..<1_000 as Range<UInt32> {
             fixture.store.removeLegacyTag(tag &* 2_654_435_761, through: StoreFixture.stamp(100).clock)
         }
-        var gone = 0
+        var missing = 0
         for number in 0..<5_000 {
             let key = fixture.key("\(number)")
             apply(key, tags: [UInt32(number) &* 40_503 &+ 7], StoreFixture.stamp(1))
-            if fixture.read(key) == nil { gone += 1 }
+            if fixture.read(key) == nil { missing += 1 }
         }
-        #expect(gone < 50, "\(gone) of 5,000")
+        #expect(missing < 50, "\(missing) of 5,000")
     }
 }

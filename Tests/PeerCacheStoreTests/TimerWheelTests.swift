@@ -29,7 +29,7 @@ import PeerCacheTestTraits
             calls += 1
         }
         #expect(run.wheelCount == 0)
-        #expect(calls >= 1000 && calls <= 2100, "each is looked at twice at most: \(calls)")
+        #expect(calls >= 1000 && calls <= 2100, "each entry is visited at most twice: \(calls)")
     }
 }
 
@@ -114,7 +114,7 @@ private struct WheelRun {
             now &-= UInt32.random(in: 0..<100, using: &random)
             let (due, _) = collect(looks: .max)
             now = before
-            if !due.isEmpty { return "time went back and something was due" }
+            if !due.isEmpty { return "an entry was due after the clock moved backwards" }
         default: return wheel.check(entries)
         }
         return wheel.count == expiries.count ? nil : "\(wheel.count) in the wheel, \(expiries.count) in the list"
@@ -129,7 +129,7 @@ private struct WheelRun {
 
     private mutating func remove(_ due: [Int]) -> String? {
         for number in due {
-            guard let expiry = expiries.removeValue(forKey: number) else { return "\(number) was given out twice" }
+            guard let expiry = expiries.removeValue(forKey: number) else { return "\(number) was returned twice" }
             if !isDue(expiry) { return "\(number) is early by \(expiry &- now)" }
         }
         return nil

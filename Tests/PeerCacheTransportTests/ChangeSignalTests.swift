@@ -30,19 +30,19 @@ import PeerCacheTestTraits
     @Test func waitReturnsFalseAtDeadline() async {
         let changes = ChangeSignal()
         #expect(await changes.wait(until: ClusterClock.monotonicNanoseconds + 1_000_000) { false } == false)
-        #expect(await changes.wait(until: 0) { false } == false, "that has passed")
+        #expect(await changes.wait(until: 0) { false } == false, "the deadline has passed")
         #expect(await changes.wait(until: 0) { true })
     }
 
     @Test func waitReturnsFalseWhenCancelled() async {
-        let changes = ChangeSignal(), looks = Level()
+        let changes = ChangeSignal(), checks = Level()
         let task = Task {
             await changes.wait {
-                looks.rise()
+                checks.rise()
                 return false
             }
         }
-        while looks.now == 0 { await Task.yield() }
+        while checks.now == 0 { await Task.yield() }
         task.cancel()
         #expect(await task.value == false)
     }

@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         progress.endRound(hasUnreportedMisses: true)
         #expect(progress.replicatedThrough == 10 && progress.sentInRound == nil)
         progress.beginRound(clock: 30)
-        #expect(progress.sentInRound?.isEmpty == true, "the last one was in vain")
+        #expect(progress.sentInRound?.isEmpty == true, "the previous round failed")
         progress.endRound(hasUnreportedMisses: false)
         progress.beginRound(clock: 40)
         #expect(progress.replicatedThrough == 30 && progress.sentInRound == nil, "nothing was written")
@@ -38,9 +38,9 @@ import PeerCacheTestTraits
     @Test(arguments: [(false, 1), (true, 1), (true, 2)])
     func roundSucceedsOnlyIfReplicaRespondsOnItsOnlyConnection(isAnswered: Bool, connectionCount: Int) throws {
         var progress = ReplicationProgress()
-        let side = progress.beginWrite(), slots = SlotSet([try slot(3)])
-        progress.willSend(side, slot: try slot(3), to: [holder])
-        progress.endWrite(side)
+        let bufferIndex = progress.beginWrite(), slots = SlotSet([try slot(3)])
+        progress.willSend(bufferIndex, slot: try slot(3), to: [holder])
+        progress.endWrite(bufferIndex)
         progress.beginRound(clock: 10)
         let missed = progress.recordCheck(of: holder, isAnswered: isAnswered, connectionCount: connectionCount)
         progress.endRound(hasUnreportedMisses: false)
@@ -53,9 +53,9 @@ import PeerCacheTestTraits
         var progress = ReplicationProgress()
         let slots = try (3...5).map { try slot($0) }
         for slot in slots {
-            let side = progress.beginWrite()
-            progress.willSend(side, slot: slot, to: [holder])
-            progress.endWrite(side)
+            let bufferIndex = progress.beginWrite()
+            progress.willSend(bufferIndex, slot: slot, to: [holder])
+            progress.endWrite(bufferIndex)
             progress.beginRound(clock: 10)
         }
         #expect(progress.slots(sentTo: holder) == SlotSet(slots))
@@ -97,14 +97,14 @@ import PeerCacheTestTraits
 
     @Test func fullJournalRejectsEntries() {
         var journal = CallerJournal(countMax: 2, bytesMax: 1 << 20)
-        var notes = [
+        var results = [
             journal.record(entry(1, 1), at: owner), journal.record(entry(2, 2), at: other), journal.record(entry(3, 3), at: owner),
         ]
         journal.removeReplicated(through: 1, by: owner)
-        notes.append(journal.record(entry(3, 3), at: owner))
-        #expect(notes == [true, true, false, true])
+        results.append(journal.record(entry(3, 3), at: owner))
+        #expect(results == [true, true, false, true])
         var small = CallerJournal(countMax: 100, bytesMax: 130)
-        notes = [small.record(entry(1, 1), at: owner), small.record(entry(2, 2), at: owner), small.record(entry(3, 3), at: owner)]
-        #expect(notes == [true, true, false])
+        results = [small.record(entry(1, 1), at: owner), small.record(entry(2, 2), at: owner), small.record(entry(3, 3), at: owner)]
+        #expect(results == [true, true, false])
     }
 }

@@ -4,8 +4,8 @@ import PeerCacheTestTraits
 
 @Suite(.parallel) struct BatchLoadLimiterTests {
     @Test func batchLoaderGetsAllKeysOfRequestAtOnce() {
-        var pace = LoadLimiter(count: 1_000, batch: 500), started = 0
-        while pace.start() != nil { started += 1 }
+        var limiter = LoadLimiter(count: 1_000, batch: 500), started = 0
+        while limiter.start() != nil { started += 1 }
         #expect(started == 1_000)
     }
 }

@@ -10,9 +10,9 @@ import PeerCacheTestTraits
 
     private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
 
-    private mutating func miss(_ waiter: WaiterID, lease: UInt64, guard held: UInt64 = 0, key: LoadKey? = nil) {
+    private mutating func miss(_ waiter: WaiterID, lease: UInt64, guard known: UInt64 = 0, key: LoadKey? = nil) {
         coalescer.handle(
-            .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), latestKnownStamp: stamp(held)), now: .zero, into: &effects)
+            .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), latestKnownStamp: stamp(known)), now: .zero, into: &effects)
     }
 
     @Test mutating func secondMissJoinsTheRunningLoad() {
@@ -137,20 +137,20 @@ import PeerCacheTestTraits
     }
 
     /// This happens only once, after half of the load timeout.
-    @Test(arguments: [true, false]) mutating func leaseIsAlsoLentToSecondCallerIfFirstIsSlow(isThere: Bool) {
+    @Test(arguments: [true, false]) mutating func leaseIsAlsoLentToSecondCallerIfFirstIsSlow(isWaiting: Bool) {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7), late = Duration.milliseconds(2_500)
         _ = handle(caller(1, lease: 7))
         #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
-        if isThere { #expect(handle(caller(2, lease: 8)) == []) }
+        if isWaiting { #expect(handle(caller(2, lease: 8)) == []) }
         #expect(handle(.tick, at: .milliseconds(2_499)) == [])
-        #expect(handle(.tick, at: late) == (isThere ? [.lend(2, lease: lease)] : []))
-        #expect(handle(caller(3, lease: 9), at: late) == (isThere ? [] : [.lend(3, lease: lease)]))
+        #expect(handle(.tick, at: late) == (isWaiting ? [.lend(2, lease: lease)] : []))
+        #expect(handle(caller(3, lease: 9), at: late) == (isWaiting ? [] : [.lend(3, lease: lease)]))
         #expect(handle(caller(4, lease: 10), at: .seconds(4)) == [])
         #expect(handle(.tick, at: .seconds(4)) == [])
         // The first result to be delivered wins.
-        #expect(handle(.delivered(by: isThere ? 2 : 3, waiter: nil), at: .seconds(4)) == [])
+        #expect(handle(.delivered(by: isWaiting ? 2 : 3, waiter: nil), at: .seconds(4)) == [])
         #expect(coalescer.lease(of: 1) == nil)
-        #expect(handle(.finished(lease: lease), at: .seconds(4)) == [.resume(isThere ? [3, 4] : [4], lease: lease)])
+        #expect(handle(.finished(lease: lease), at: .seconds(4)) == [.resume(isWaiting ? [3, 4] : [4], lease: lease)])
     }
 }

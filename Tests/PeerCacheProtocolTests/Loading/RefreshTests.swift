@@ -19,8 +19,8 @@ import PeerCacheTestTraits
         handle(.refresh(key ?? self.key, lease: stamp(lease), latestKnownStamp: stamp(1)))
     }
 
-    private func progress(guard held: UInt64 = 1) -> LoadCoalescer.Progress {
-        coalescer.progress(of: key, latestKnownStamp: stamp(held), now: now)
+    private func progress(guard known: UInt64 = 1) -> LoadCoalescer.Progress {
+        coalescer.progress(of: key, latestKnownStamp: stamp(known), now: now)
     }
 
     @Test mutating func refreshesAndMissesShareOneLoad() {
@@ -76,7 +76,7 @@ import PeerCacheTestTraits
         refresh(lease: 101)
         handle(.finished(lease: stamp(101), hasFailed: true))
         now = now + .seconds(1)
-        #expect(progress() == .none, "a success begins anew")
+        #expect(progress() == .none, "a success resets the backoff")
     }
 
     /// The pause does not apply to a miss, because there is no cached value to serve instead.
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
         #expect(effects.last == .startLoader(key, lease: stamp(8)))
         handle(.finished(lease: stamp(8), hasFailed: true))
         now = now + .seconds(1)
-        #expect(progress() == .none, "it does not make the pause longer")
+        #expect(progress() == .none, "the failure does not extend the backoff")
     }
 
     /// The running load may return the value that was just removed.
@@ -113,7 +113,7 @@ import PeerCacheTestTraits
             pauses.tick(at: now)
         }
         pauses.failed(0, at: now)
-        #expect(!pauses.isPaused(0, at: now + .seconds(1)), "the failure of two minutes ago does not count")
+        #expect(!pauses.isPaused(0, at: now + .seconds(1)), "a failure from two minutes ago is ignored")
     }
 
     // MARK: Reads
@@ -123,28 +123,30 @@ import PeerCacheTestTraits
         #expect(ExpiredRead(.running(second), softTimeout: nil) == .wait(nil))
         #expect(ExpiredRead(.running(.zero), softTimeout: second) == .wait(second))
         #expect(ExpiredRead(.running(second / 4), softTimeout: second) == .wait(second * 3 / 4))
-        #expect(ExpiredRead(.running(second), softTimeout: second) == .serveStale, "others have waited for it")
+        #expect(ExpiredRead(.running(second), softTimeout: second) == .serveStale, "the load has already exceeded the soft timeout")
         #expect(ExpiredRead(.running(.zero), softTimeout: .zero) == .serveStale)
         #expect(ExpiredRead(.paused, softTimeout: nil) == .serveStale)
         #expect(ExpiredRead(.none, softTimeout: nil) == .wait(nil))
-        #expect(ExpiredRead(.none, softTimeout: .zero) == .serveStale, "the load begins behind it")
+        #expect(ExpiredRead(.none, softTimeout: .zero) == .serveStale, "the load starts in the background")
     }
 
     /// With a refresh point of 80 %, values that were loaded in the same second are refreshed between 80 % and 90 % of their lifetime.
     @Test func refreshTimesAreJittered() {
-        let point = RefreshPoint(0.8), life: UInt64 = 100_000, start: UInt64 = 1_700_000_000_000
+        let point = RefreshPoint(0.8), ttl: UInt64 = 100_000, start: UInt64 = 1_700_000_000_000
         var due = [Int](repeating: 0, count: 101)
         for key in 0..<10_000 as Range<UInt64> {
             let stamp = Stamp(clock: (start + key / 10) << 16 | key % 10, origin: 1), hash = key &* 0x9E37_79B9_7F4A_7C15
             let first = (0...100).first { percent in
-                let age = UInt64(percent) * life / 100
+                let age = UInt64(percent) * ttl / 100
                 return point.isReached(
-                    hash: hash, stamp: stamp, leftMilliseconds: life - age, nowMilliseconds: stamp.milliseconds + age)
+                    hash: hash, stamp: stamp, leftMilliseconds: ttl - age, nowMilliseconds: stamp.milliseconds + age)
             }
             due[first ?? 0] += 1
         }
         #expect(due[0..<80].allSatisfy { $0 == 0 } && due[91...].allSatisfy { $0 == 0 })
         #expect(due[81...90].allSatisfy { 800...1_200 ~= $0 }, "\(due[80...90])")
-        #expect(!point.isReached(hash: 1, stamp: .zero, leftMilliseconds: nil, nowMilliseconds: start), "it does not end")
+        #expect(
+            !point.isReached(hash: 1, stamp: .zero, leftMilliseconds: nil, nowMilliseconds: start),
+            "an entry without a TTL is never refreshed")
     }
 }

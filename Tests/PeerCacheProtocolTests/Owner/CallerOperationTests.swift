@@ -41,16 +41,16 @@ import PeerCacheTestTraits
     @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, waitsForOwner: true), .write, .update], [false, true])
     func retriesAndPlacementChangesShareOneDeadline(kind: CallerOperation.Kind, placementChanges: Bool) {
         let bench = Bench(kind)
-        var step = bench.next(.begins), lastAskedAt = bench.now
+        var step = bench.next(.begins), lastRequestAt = bench.now
         while step != .load, step != .fail, bench.now < 60 * Self.second {
             if let time = nanoseconds(step) {
                 step = bench.next(.waited(wasSignalled: placementChanges), after: time)
             } else {
-                lastAskedAt = bench.now
+                lastRequestAt = bench.now
                 step = bench.next(.refused(isAgreed: true), after: 400_000_000)
             }
         }
-        #expect(lastAskedAt < bench.operation.deadline && bench.now >= bench.operation.deadline)
+        #expect(lastRequestAt < bench.operation.deadline && bench.now >= bench.operation.deadline)
         #expect(bench.operation.deadline == 5 + 2 * Self.second)
     }
 
@@ -98,13 +98,13 @@ import PeerCacheTestTraits
     }
 
     @Test func updateWithUnknownOutcomeIsNotResent() {
-        for silence in [CallerOperation.TransportFailure.closed, .timedOut] {
+        for failure in [CallerOperation.TransportFailure.closed, .timedOut] {
             let bench = Bench(.update)
             _ = bench.next(.begins)
             // The update's read has no side effects, so it can be retried.
-            #expect(nanoseconds(bench.next(.unanswered(silence))) != nil)
+            #expect(nanoseconds(bench.next(.unanswered(failure))) != nil)
             #expect(bench.next(.waited(wasSignalled: true)) == .ask(Self.one))
-            #expect(bench.next(.unanswered(silence, mayHaveWritten: true)) == .fail)
+            #expect(bench.next(.unanswered(failure, mayHaveWritten: true)) == .fail)
             #expect(bench.operation.isAmbiguous)
         }
     }
@@ -126,7 +126,7 @@ import PeerCacheTestTraits
     @Test func readTriesReplicasAndThenWaitsForSuccessor() {
         let bench = Bench(.read(loads: true))
         #expect(bench.next(.begins) == .ask(Self.one))
-        #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be there")
+        #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be available")
         #expect(bench.next(.waited(wasSignalled: false)) == .askReplicas(of: Self.one))
         #expect(bench.next(.missedAtReplicas(isReached: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
         #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .ask(Self.one))
@@ -145,7 +145,7 @@ import PeerCacheTestTraits
         let bench = Bench(.read(loads: false))
         _ = bench.next(.begins)
         _ = bench.next(.unanswered(.timedOut))
-        #expect(bench.next(.missedAtReplicas(isReached: false)) == .load, "it has been gone for long")
+        #expect(bench.next(.missedAtReplicas(isReached: false)) == .load, "the owner has been unreachable for too long")
     }
 
     @Test func operationTerminatesForEveryKindOfResponse() {
@@ -160,7 +160,7 @@ import PeerCacheTestTraits
                 while step != .load, step != .fail {
                     steps += 1
                     if steps > 5_000 {
-                        Issue.record("\(kind) goes on after \(event)")
+                        Issue.record("\(kind) continues after \(event)")
                         break
                     }
                     if let time = nanoseconds(step) {

@@ -42,22 +42,22 @@ import PeerCacheTestTraits
         let removal = write.stamp(above: stamp(4), mint: { $0.successor }, isServing: { true })
         #expect(removal == stamp(5).predecessor)
         #expect(write.next(after: .stored, others: 2) == .replicate(confirmations: 0, isRequired: false))
-        for held in [stamp(5).predecessor, stamp(5), stamp(6)] {
-            let none = write.stamp(above: held, mint: { $0.successor }, isServing: { true })
+        for known in [stamp(5).predecessor, stamp(5), stamp(6)] {
+            let none = write.stamp(above: known, mint: { $0.successor }, isServing: { true })
             #expect(none == nil)
             #expect(write.next(after: .aborted, others: 2) == .superseded)
         }
     }
 
     @Test func writeWaitsForRequiredNumberOfReplicas() {
-        func copy(ackedBy: Int, isCallerHere: Bool, others: Int) -> OwnerWrite.Step {
-            OwnerWrite(ackedBy: ackedBy, isCallerLocal: isCallerHere).next(after: .stored, others: others)
+        func copy(ackedBy: Int, isCallerLocal: Bool, others: Int) -> OwnerWrite.Step {
+            OwnerWrite(ackedBy: ackedBy, isCallerLocal: isCallerLocal).next(after: .stored, others: others)
         }
-        #expect(copy(ackedBy: 1, isCallerHere: false, others: 2) == .replicate(confirmations: 0, isRequired: false))
-        #expect(copy(ackedBy: 1, isCallerHere: true, others: 2) == .replicate(confirmations: 1, isRequired: false))
-        #expect(copy(ackedBy: 1, isCallerHere: true, others: 0) == .replicate(confirmations: 0, isRequired: false))
-        #expect(copy(ackedBy: 2, isCallerHere: true, others: 2) == .replicate(confirmations: 1, isRequired: true))
-        #expect(copy(ackedBy: 3, isCallerHere: false, others: 1) == .replicate(confirmations: 1, isRequired: true), "a small cluster")
+        #expect(copy(ackedBy: 1, isCallerLocal: false, others: 2) == .replicate(confirmations: 0, isRequired: false))
+        #expect(copy(ackedBy: 1, isCallerLocal: true, others: 2) == .replicate(confirmations: 1, isRequired: false))
+        #expect(copy(ackedBy: 1, isCallerLocal: true, others: 0) == .replicate(confirmations: 0, isRequired: false))
+        #expect(copy(ackedBy: 2, isCallerLocal: true, others: 2) == .replicate(confirmations: 1, isRequired: true))
+        #expect(copy(ackedBy: 3, isCallerLocal: false, others: 1) == .replicate(confirmations: 1, isRequired: true), "a small cluster")
     }
 
     private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }

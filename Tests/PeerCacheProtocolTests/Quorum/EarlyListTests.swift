@@ -66,7 +66,7 @@ import PeerCacheTestTraits
         let members = [schedule.a, schedule.b, schedule.w, schedule.y]
         schedule.stage.table(members)
         schedule.stage.settle(members)
-        #expect(!members.contains { schedule.stage.votes($0) }, "what was written last is gone")
+        #expect(!members.contains { schedule.stage.votes($0) }, "the last write is lost, so no member may vote")
     }
 
     /// Y has moved to another placement by the time V arrives. Y responded before V voted, so it would report the list as older than that

@@ -8,7 +8,7 @@ import PeerCacheTestTraits
     /// Closing the older lists, whose members are gone, requires the times of both placements' votes. If only the last vote had a time, the
     /// slot would stay unavailable forever. Rolling restarts cause this situation.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
-        let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], gone = PeerID(high: 9, low: 1)
+        let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
         var configuration = VoterConfiguration(minimumPeers: 2)
@@ -23,7 +23,7 @@ import PeerCacheTestTraits
                     voters: [both, once], since: 450, adoptedAt: 450, voted: [7, 8], votedAt: knowsFirst ? [370, 450] : [0, 450])
                 : VoterList(voters: [both, once], since: 450, adoptedAt: 450, voted: [7], votedAt: [375])
             let older = VoterList(
-                voters: [gone, both], since: 329, adoptedAt: peer == both ? 329 : 0, voted: peer == both ? [5] : [],
+                voters: [departed, both], since: 329, adoptedAt: peer == both ? 329 : 0, voted: peer == both ? [5] : [],
                 votedAt: peer == both ? [329] : [], closers: peer == both ? [8] : [7])
             answer.lists = [together, older].map { OpenList(list: $0, slots: seal.slots.slots) }
             return answer
@@ -45,6 +45,6 @@ import PeerCacheTestTraits
             return false
         }
         #expect(isFetched(knowsFirst: true))
-        #expect(!isFetched(knowsFirst: false), "without that clock nobody can tell what is older")
+        #expect(!isFetched(knowsFirst: false), "without that clock, older entries cannot be identified")
     }
 }

@@ -25,7 +25,7 @@ import PeerCacheTestTraits
             stage.advance(5)
             stage.finishLoad(load, 1)
             stage.drive(load, asking: [], reaching: [a, b, c])
-            return stage.get(at: c, from: [b, c]) == .miss ? nil : "the old row"
+            return stage.get(at: c, from: [b, c]) == .miss ? nil : "read a stale row"
         }
     }
 

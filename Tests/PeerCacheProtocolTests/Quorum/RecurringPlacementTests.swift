@@ -47,8 +47,8 @@ import PeerCacheTestTraits
         let last = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 3, ranks: 3)
         machine.handle(.placement(last, present: others), now: Instant(nanoseconds: Int64(now), hlc: now), into: &effects)
         let answer = machine.answer(Seal(placement: 3, slots: SlotSet([slot])))
-        let told = try #require(answer)
-        let bytes = PayloadEncoder.sealAnswer(told, clearWatermarks: [])
+        let response = try #require(answer)
+        let bytes = PayloadEncoder.sealAnswer(response, clearWatermarks: [])
         let read = try bytes.withUnsafeBytes { try PayloadDecoder.sealAnswer($0) { _, _ in } }
         #expect(read.lists.map(\.list.voted) == [[2, 1]])
         #expect(read.lists.allSatisfy { $0.list.votedAt.count == 2 && $0.list.votedAt == $0.list.votedAt.sorted() })

@@ -14,8 +14,8 @@ import PeerCacheTestTraits
         for (time, slot) in slots.enumerated().shuffled(using: &random) { times.insert(slot, since: UInt64(time + 1)) }
         #expect(times.count == SlotsSince.countMax, "replay: PEERCACHE_SEED=\(seed)")
         for (index, slot) in slots.enumerated() {
-            let (time, told) = (UInt64(index + 1), times[slot])
-            #expect(index < slots.count - SlotsSince.countMax ? told > time : told == time, "replay: PEERCACHE_SEED=\(seed)")
+            let (time, reported) = (UInt64(index + 1), times[slot])
+            #expect(index < slots.count - SlotsSince.countMax ? reported > time : reported == time, "replay: PEERCACHE_SEED=\(seed)")
         }
     }
 
@@ -35,7 +35,7 @@ import PeerCacheTestTraits
         for (index, other) in configuration.slots.filter({ $0 != slot }).enumerated() { times.insert(other, since: 200 + UInt64(index)) }
         #expect(times[slot] > 100)
 
-        func isFetched(whatPForgot forgotten: [SlotsSince]) -> Bool {
+        func isFetched(discardedByP discarded: [SlotsSince]) -> Bool {
             var machine = VoterMachine(configuration, scheme: scheme, me: me)
             var effects: [VoterMachine.Effect] = []
             machine.handle(.placement(placement, present: Array(ids.dropFirst())), now: Instant(nanoseconds: 1, hlc: 1_000), into: &effects)
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
                 let calls = effects
                 effects = []
                 for case .call(let id, .seal(let seal), let peer) in calls where seal.slots.contains(slot) && (peer == p || peer == b) {
-                    var answer = SealResponse(discardTimes: peer == p ? forgotten : [])
+                    var answer = SealResponse(discardTimes: peer == p ? discarded : [])
                     let list = VoterList(
                         voters: Array(ids.dropFirst()), since: 100, adoptedAt: 100, voted: [peer == p ? 7 : 6], votedAt: [100])
                     answer.lists = [OpenList(list: list, slots: [slot])]
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
             }
             return false
         }
-        #expect(isFetched(whatPForgot: []))
-        #expect(!isFetched(whatPForgot: times))
+        #expect(isFetched(discardedByP: []))
+        #expect(!isFetched(discardedByP: times))
     }
 }

@@ -121,8 +121,8 @@ import PeerCacheTestTraits
 func expectViolation(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant?) throws -> String?) throws {
     let problem = try play(nil)
     #expect(problem == nil)
-    let harm = try play(mutant)
-    #expect(harm != nil, "\(mutant) does no harm")
+    let finding = try play(mutant)
+    #expect(finding != nil, "\(mutant) causes no violation")
 }
 
 /// Returns every permutation of three roles, because some schedules depend on which peer is contacted first.

@@ -277,7 +277,7 @@ import PeerCacheTestTraits
         for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
         #expect(stage.write(2, at: d, asking: [d, e]) == .done)
         stage.lose()
-        for gone in [a, b, f] { stage.crash(gone) }
+        for crashed in [a, b, f] { stage.crash(crashed) }
         stage.table([c, d, e])
         stage.settle([c, d, e])
         #expect(stage.votes(c) && stage.votes(d) && stage.votes(e))
@@ -299,9 +299,9 @@ import PeerCacheTestTraits
         var members = two + three
         stage.table(members)
         for _ in 0..<2 { stage.settle(members) }
-        for gone in two {
-            stage.crash(gone)
-            members.removeAll { $0 == gone }
+        for crashed in two {
+            stage.crash(crashed)
+            members.removeAll { $0 == crashed }
             stage.table(members)
             for _ in 0..<2 { stage.settle(members) }
         }

@@ -131,7 +131,7 @@ import PeerCacheTestTraits
             var stage = try stage(mutant)
             stage.refuse(at: b)
             stage.refuse(at: c)
-            return stage.write(2, at: a, asking: [a, b], reaching: [b, c]) == .done ? "it is complete, and nobody holds it" : nil
+            return stage.write(2, at: a, asking: [a, b], reaching: [b, c]) == .done ? "the write completed, but no voter stores it" : nil
         }
     }
 }

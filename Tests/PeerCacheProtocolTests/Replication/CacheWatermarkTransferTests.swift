@@ -17,8 +17,8 @@ import PeerCacheTestTraits
     init() throws {
         (source, target) = (try StoreFixture(), try StoreFixture())
         many = try source.store.register("many")
-        let there = try target.store.register("many")
-        #expect(there == many && source.cache == few)
+        let targetIndex = try target.store.register("many")
+        #expect(targetIndex == many && source.cache == few)
         key = source.key("k")
         var other = Self.neighbour(of: key, "other", source)
         other.id.cache = many
@@ -62,12 +62,12 @@ import PeerCacheTestTraits
     }
 
     /// The source is fetching two caches. A drop applies only to its own cache, even if the older value reaches the target later.
-    @Test(arguments: [true, false]) func dropWhileSourceIsFetchingRejectsOlderEntriesOfThatCache(isOldThere: Bool) throws {
+    @Test(arguments: [true, false]) func dropWhileSourceIsFetchingRejectsOlderEntriesOfThatCache(hasOldEntry: Bool) throws {
         source.store.beginTransfer(source.slot, [few, many])
         target.store.beginTransfer(target.slot, [few, many])
         source.apply(key, StoreFixture.stamp(10))
         #expect(source.drop(key))
-        if isOldThere { target.apply(key, StoreFixture.stamp(5)) }
+        if hasOldEntry { target.apply(key, StoreFixture.stamp(5)) }
         target.apply(other, StoreFixture.stamp(5))
         try takeIn()
         #expect(target.held(key) == nil && target.held(other) != nil)

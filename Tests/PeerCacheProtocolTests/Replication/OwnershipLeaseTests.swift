@@ -115,7 +115,8 @@ import PeerCacheTestTraits
         lease.acknowledge(try #require(lease.pendingChange))
         #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed)
         lease.tick(now: test.pause * Self.second)
-        #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed, "It stays invalid until the machine has been told.")
+        #expect(
+            (lease.validUntil <= test.pause * Self.second) == test.isNoticed, "the lease stays invalid until the machine has been notified")
         let inputs = lease.pendingChange?.inputs ?? []
         #expect(inputs.contains { if case .resumed = $0 { true } else { false } } == test.isNoticed)
     }

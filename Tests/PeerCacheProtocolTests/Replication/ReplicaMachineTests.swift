@@ -141,7 +141,7 @@ import PeerCacheTestTraits
         #expect(cluster.servedCount(at: 0) == 0)
         cluster.run()
         #expect(cluster.servedCount(at: 0) == cluster.slots(ownedBy: 0).count)
-        #expect(cluster.pages.isEmpty, "nobody else took over, so the copies are still good")
+        #expect(cluster.pages.isEmpty, "no other peer took over, so the replicas are still current")
     }
 
     @Test func resumedOwnerReplacesItsCopyWithSuccessors() throws {
@@ -213,7 +213,7 @@ import PeerCacheTestTraits
 
     @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
         var cluster = try settled(2, copies: [2])
-        let (ofPaused, ofOther) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
+        let (pausedSlot, otherSlot) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
         cluster.unresponsive = [0]
         try cluster.place([1])
         cluster.handle(.authority(.heldInIsolation), at: 1)
@@ -223,8 +223,10 @@ import PeerCacheTestTraits
         try cluster.place([0, 1])
         cluster.run(seconds: 2)
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
-        #expect(!cluster.pages.contains { $0.to == 1 && $0.modes[ofOther] != nil }, "Nothing of the paused peer may replace a later write.")
-        for slot in [ofPaused, ofOther] {
+        #expect(
+            !cluster.pages.contains { $0.to == 1 && $0.modes[otherSlot] != nil },
+            "data from the paused peer must not overwrite a later write")
+        for slot in [pausedSlot, otherSlot] {
             #expect(cluster.pages.contains { if $0.to == 0, case .replace = $0.modes[slot] { true } else { false } })
         }
     }
@@ -234,13 +236,13 @@ import PeerCacheTestTraits
         let before = cluster.placement, owned = cluster.slots(ownedBy: 2).count
         cluster.changes = []
         try cluster.place([0, 1], leaving: [2])
-        let kept = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
+        let replicaSlots = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
         let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }, ids = cluster.ids
         // Owners may fetch their slots, but replicas may not.
         cluster.run(seconds: 2) { call in
             if case .pull(let request, _, _) = call.question { request.slots.allSatisfy { owner($0) == ids[call.from] } } else { true }
         }
-        #expect(cluster.machines[2].pendingHandoffCount == kept + owned)
+        #expect(cluster.machines[2].pendingHandoffCount == replicaSlots + owned)
         #expect(cluster.changes.count { $0 == (2, .release(rank: 1)) } == owned, "Caches without replicas would become stale.")
         cluster.run(seconds: 2)
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
@@ -276,8 +278,8 @@ import PeerCacheTestTraits
         try cluster.place([1])
         try cluster.place([0, 1])
         cluster.run()
-        let kept = try #require(cluster.slots(ownedBy: 0).first), moved = try #require(cluster.slots(ownedBy: 1).first)
-        #expect(cluster.pages.compactMap { $0.modes[kept] } == [.mergeDiverged(since: 2)])
+        let unmoved = try #require(cluster.slots(ownedBy: 0).first), moved = try #require(cluster.slots(ownedBy: 1).first)
+        #expect(cluster.pages.compactMap { $0.modes[unmoved] } == [.mergeDiverged(since: 2)])
         #expect(cluster.pages.compactMap { $0.modes[moved] } == [.replaceDiverged(since: 2)])
     }
 

@@ -40,8 +40,8 @@ import PeerCacheTestTraits
         own.isDormant = true
         let other = SlotCopy(origin: 300, term: 300, isComplete: true, isLastOwner: true)
         #expect(plan(own, other).steps == [.init(a, .replace(keepingSince: 500))])
-        let meeting = TransferPlan(takingOver: own, as: me, others: [(a, other)], origin: 10, clock: 500, startTimes: [10, 300])
-        #expect(meeting.steps == [.init(a, .mergeDiverged(since: 300))])
+        let merging = TransferPlan(takingOver: own, as: me, others: [(a, other)], origin: 10, clock: 500, startTimes: [10, 300])
+        #expect(merging.steps == [.init(a, .mergeDiverged(since: 300))])
     }
 
     @Test func replicasCopyAgainIfOneOfThemMissedWrite() {
@@ -66,9 +66,9 @@ import PeerCacheTestTraits
     }
 
     @Test func replicaUnawareOfOrderlyHandoffStillCounts() {
-        var informed = replica(rank: 2, term: 200)
-        informed.previousTerm = 100
-        #expect(plan(replica(rank: 1), informed).steps == [.init(a, .merge(since: 100))])
+        var withPreviousTerm = replica(rank: 2, term: 200)
+        withPreviousTerm.previousTerm = 100
+        #expect(plan(replica(rank: 1), withPreviousTerm).steps == [.init(a, .merge(since: 100))])
     }
 
     @Test func staleCopyIsNeverBase() {
@@ -95,6 +95,6 @@ import PeerCacheTestTraits
         let bytes = report.bytes
         #expect(try bytes.withUnsafeBytes { try SlotReport($0) } == report)
         for count in [0, 9, 30, bytes.count - 1] { #expect(bytes.prefix(count).withUnsafeBytes { try? SlotReport($0) } == nil) }
-        #expect((bytes + [0, 0, 3, 0]).withUnsafeBytes { try? SlotReport($0) } == nil, "there is no third copy")
+        #expect((bytes + [0, 0, 3, 0]).withUnsafeBytes { try? SlotReport($0) } == nil, "there is no third replica")
     }
 }

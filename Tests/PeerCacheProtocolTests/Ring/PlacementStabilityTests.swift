@@ -29,19 +29,19 @@ import PeerCacheTestTraits
     ]
 
     @Test(arguments: bars)
-    func oneLeaveOrJoinMovesFewSlots(_ bars: Limits) throws {
+    func oneLeaveOrJoinMovesFewSlots(_ limits: Limits) throws {
         #if DEBUG
-        let sets = bars.sets.debug
+        let sets = limits.sets.debug
         #else
-        let sets = bars.sets.release
+        let sets = limits.sets.release
         #endif
         for set in 1...sets {
-            let seed = UInt64(bars.peers * 1000 + set)
+            let seed = UInt64(limits.peers * 1000 + set)
             var random = SeededRandom(seed: seed)
-            let members = PlacementMember.random(bars.peers, from: &random)
+            let members = PlacementMember.random(limits.peers, from: &random)
             let change = try Change(members, without: members[Int.random(in: members.indices, using: &random)].id, copies: 2)
-            #expect(change.moved <= bars.movedMax, "seed \(seed)")
-            #expect(change.promoted >= bars.promotedMin, "seed \(seed)")
+            #expect(change.moved <= limits.movedMax, "seed \(seed)")
+            #expect(change.promoted >= limits.promotedMin, "seed \(seed)")
         }
     }
 

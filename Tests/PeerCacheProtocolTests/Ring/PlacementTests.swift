@@ -93,8 +93,8 @@ import PeerCacheTestTraits
         var members = PlacementMember.random(18, from: &random)
         members[7].zone = "lonely"
         let placement = try Placement.build(members: members, digest: 1, ranks: 2)
-        let lonely = try #require(placement.index(of: members[7].id))
-        let without = Slot.all.filter { !placement.isReplica(lonely, of: $0, copies: 2) }
+        let soleInZone = try #require(placement.index(of: members[7].id))
+        let without = Slot.all.filter { !placement.isReplica(soleInZone, of: $0, copies: 2) }
         #expect(without.isEmpty)
         let mostOwned = placement.slotCounts(rank: 0).max() ?? 0
         #expect(mostOwned <= (Slot.count * 105 + 1799) / 1800)
@@ -121,7 +121,9 @@ import PeerCacheTestTraits
             for index in members.indices { members[index].weight = weights[index] }
             let placement = try Placement.build(members: members, digest: 1, ranks: 3)
             #expect(placement.ranks == min(3, weights.count { $0 > 0 }))
-            for (member, held) in zip(placement.members, placement.slotsHeld(copies: 7)) where member.weight <= 0 { #expect(held == 0) }
+            for (member, slotCount) in zip(placement.members, placement.slotsHeld(copies: 7)) where member.weight <= 0 {
+                #expect(slotCount == 0)
+            }
         }
     }
 
@@ -129,7 +131,7 @@ import PeerCacheTestTraits
         var random = SeededRandom(seed: 18)
         let placement = try Placement.build(members: PlacementMember.random(9, from: &random), digest: 77, ranks: 3)
         #expect(placement.digest == 77)
-        var heldByFirst = 0
+        var slotsOfFirst = 0
         for slot in Slot.all {
             let peers = placement.peers(of: slot, copies: 2)
             let hash = UInt64(slot.index) << 50 | random.next() >> 14
@@ -138,9 +140,9 @@ import PeerCacheTestTraits
                 Issue.record("slot \(slot.index)")
                 return
             }
-            if placement.isReplica(0, of: slot, copies: 2) { heldByFirst += 1 }
+            if placement.isReplica(0, of: slot, copies: 2) { slotsOfFirst += 1 }
         }
-        #expect(heldByFirst == placement.slotsHeld(copies: 2)[0])
+        #expect(slotsOfFirst == placement.slotsHeld(copies: 2)[0])
         #expect(placement.members.indices.allSatisfy { placement.index(of: placement.members[$0].id) == $0 })
         #expect(placement.index(of: .none) == nil)
         let slot = Slot(hash: 0)
@@ -169,8 +171,8 @@ import PeerCacheTestTraits
 extension Placement {
     /// Slots per member among the first `copies` peers, in the order of ``members``.
     fileprivate func slotsHeld(copies: Int) -> [Int] {
-        (0..<copies).reduce(into: Array(repeating: 0, count: members.count)) { held, rank in
-            for (index, count) in slotCounts(rank: rank).enumerated() { held[index] += count }
+        (0..<copies).reduce(into: Array(repeating: 0, count: members.count)) { total, rank in
+            for (index, count) in slotCounts(rank: rank).enumerated() { total[index] += count }
         }
     }
 }

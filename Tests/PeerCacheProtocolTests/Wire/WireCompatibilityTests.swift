@@ -62,7 +62,7 @@ import PeerCacheTestTraits
     }
 
     @Test func fieldsAreOnlyAdded() {
-        let told = Self.fields.split(separator: "\n").map { line in
+        let expected = Self.fields.split(separator: "\n").map { line in
             line.split { $0 == " " || $0 == "," }.filter { $0.contains("/") }.map(String.init)
         }
         let fields = Self.descriptors.map { message in
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
                 "\(field.id)/\(field.type.rawValue)\(field.label == PROTOBUF_C_LABEL_REPEATED ? "*" : "")"
             }
         }
-        #expect(fields == told)
+        #expect(fields == expected)
     }
 
     private func names<Kind: RawRepresentable<Number>, Number: FixedWidthInteger>(_ kind: Kind.Type) -> String {

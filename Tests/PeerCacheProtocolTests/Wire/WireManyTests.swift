@@ -92,8 +92,8 @@ import PeerCacheTestTraits
         for count in 0...bytes.count {
             #expect(self.items(Array(bytes.prefix(count))) == Array(items.prefix([8, 19, 47].count { $0 <= count })))
         }
-        #expect(self.items(bytes + [0, 0, 4, 0, 0, 0, 0, 0] + bytes) == items, "a kind of a later version")
-        #expect(self.items([0, 0, 1, 0, 0xFF, 0xFF, 0xFF, 0xFF] + bytes) == [], "longer than all there is")
+        #expect(self.items(bytes + [0, 0, 4, 0, 0, 0, 0, 0] + bytes) == items, "an item kind from a later version ends the list")
+        #expect(self.items([0, 0, 1, 0, 0xFF, 0xFF, 0xFF, 0xFF] + bytes) == [], "the length exceeds the remaining bytes")
     }
 
     @Test(arguments: Seeds.chosen(1...20)) func corruptedPayloadsDoNotTrap(seed: UInt64) {

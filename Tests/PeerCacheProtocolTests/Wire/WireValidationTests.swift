@@ -99,7 +99,8 @@ import PeerCacheTestTraits
         }
         for field in [5, 7, 8, 9] {
             #expect(
-                error(of: RawProto.frame(gossip: valid + RawProto.bytes(field, [0xC3, 0x28]))) == .badMember, "field \(field) is no UTF-8")
+                error(of: RawProto.frame(gossip: valid + RawProto.bytes(field, [0xC3, 0x28]))) == .badMember,
+                "field \(field) is not valid UTF-8")
         }
         #expect(error(of: RawProto.bytes(6, RawProto.varint(3, 1))) == .badMember, "a hello without a member")
     }

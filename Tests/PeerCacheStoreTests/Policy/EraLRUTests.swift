@@ -9,21 +9,21 @@ import PeerCacheTestTraits
     /// letter for a miss, and `-x` for an eviction.
     private func replay(_ letters: String, capacity: Int, exact: Bool) -> String {
         let cache = TestPolicy(.lru, movesOnEveryHit: exact)
-        var held: [Character: UInt32] = [:]
+        var resident: [Character: UInt32] = [:]
         var log = ""
         for letter in letters {
-            if let handle = held[letter] {
+            if let handle = resident[letter] {
                 cache.hit(handle)
                 log += letter.uppercased()
                 continue
             }
             if cache.cost >= capacity {
                 let victim = cache.evict()
-                guard let name = held.first(where: { $0.value == victim })?.key else { return log + "?" }
-                held[name] = nil
+                guard let name = resident.first(where: { $0.value == victim })?.key else { return log + "?" }
+                resident[name] = nil
                 log += "-\(name)"
             }
-            held[letter] = cache.insert(key: Int(letter.asciiValue ?? 0))
+            resident[letter] = cache.insert(key: Int(letter.asciiValue ?? 0))
             log += "\(letter)"
         }
         return log

@@ -54,7 +54,7 @@ final class PolicyTestEntries: PolicyEntries {
         if handles.last ?? 0 != list.back { faults.append("ends with \(handles.last ?? 0), not \(list.back)") }
         for (position, handle) in handles.enumerated() {
             if newer(handle) != (position == 0 ? 0 : handles[position - 1]) { faults.append("\(handle) has a wrong newer neighbour") }
-            if state(handle) & PolicyState.queueMask != list.queue { faults.append("\(handle) carries another list") }
+            if state(handle) & PolicyState.queueMask != list.queue { faults.append("\(handle) is marked with another list") }
         }
         return faults
     }
@@ -80,7 +80,7 @@ final class PolicyTestMemory: PolicyMemory {
 
     func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) {
         let known = sizes.removeValue(forKey: memory)
-        if known != bytes { faults.append("gave back \(bytes) bytes of \(known ?? 0)") }
+        if known != bytes { faults.append("deallocated \(bytes) bytes of \(known ?? 0)") }
         self.bytes -= bytes
         memory.deallocate()
     }

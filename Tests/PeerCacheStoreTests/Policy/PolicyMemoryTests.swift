@@ -33,16 +33,16 @@ import PeerCacheTestTraits
     @Test(arguments: [0, 64, 600, 5000, 40_000])
     func sketchKeepsItsSizeWhenMemoryIsRefused(limit: Int) {
         let cache = TestPolicy(.tinyLFU, memory: PolicyTestMemory(limit: limit))
-        var held = 0
+        var previous = 0
         for number in 0..<20_000 {
             if cache.cost >= 10_000 { cache.evict() }
             cache.insert(key: number)
             cache.resizeIfDue()
-            if cache.bytes != cache.memory.bytes || cache.bytes > limit || cache.bytes < held {
-                Issue.record("\(cache.bytes) bytes, \(cache.memory.bytes) allocated, \(held) before, limit \(limit)")
+            if cache.bytes != cache.memory.bytes || cache.bytes > limit || cache.bytes < previous {
+                Issue.record("\(cache.bytes) bytes, \(cache.memory.bytes) allocated, \(previous) before, limit \(limit)")
                 break
             }
-            held = cache.bytes
+            previous = cache.bytes
         }
         cache.memory.limit = .max
         cache.fit()

@@ -88,12 +88,12 @@ private struct PolicyRun {
         live.append(cache.insert(key: Int.random(in: 0..<400, using: &random), cost: cost, explicit: Bool.random(using: &random)))
     }
 
-    func check(_ place: String) {
+    func check(_ context: String) {
         let faults = cache.lists.flatMap { entries.faults($0) }
-        #expect(faults.isEmpty, "\(place)")
-        #expect(cache.lists.flatMap { entries.handles($0) }.sorted() == live.sorted(), "\(place)")
-        #expect(cache.count == live.count && cache.cost == live.reduce(0) { $0 + entries.cost($1) }, "\(place)")
-        #expect(cache.bytes == cache.memory.bytes, "\(place)")
+        #expect(faults.isEmpty, "\(context)")
+        #expect(cache.lists.flatMap { entries.handles($0) }.sorted() == live.sorted(), "\(context)")
+        #expect(cache.count == live.count && cache.cost == live.reduce(0) { $0 + entries.cost($1) }, "\(context)")
+        #expect(cache.bytes == cache.memory.bytes, "\(context)")
     }
 
     /// Checks that every entry can be evicted, and that no memory is leaked.

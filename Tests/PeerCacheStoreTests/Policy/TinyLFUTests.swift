@@ -42,9 +42,9 @@ import PeerCacheTestTraits
     @Test func scanDoesNotFlushMainQueue() {
         let (cache, handles) = full(1000, uses: 2)
         for number in 0..<9000 { _ = replace(1000 + number, in: cache) }
-        let kept = handles.filter { cache.isHeld($0) }
-        #expect(kept.count > 800, "\(kept.count) of 1000")
-        let hot = kept.prefix(500)
+        let resident = handles.filter { cache.isHeld($0) }
+        #expect(resident.count > 800, "\(resident.count) of 1000")
+        let hot = resident.prefix(500)
         for number in 0..<100_000 {
             if number % 1000 == 0 { for handle in hot { cache.hit(handle) } }
             _ = replace(20_000 + number, in: cache)

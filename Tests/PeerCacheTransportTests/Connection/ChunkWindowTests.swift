@@ -196,19 +196,19 @@ import PeerCacheTestTraits
     }
 
     /// Reads and acknowledges `count` chunks, and returns the result of `fact` for each.
-    private func readChunks<Fact: Sendable>(
-        _ count: Int, of peer: RawPeer, _ fact: @escaping @Sendable (_ id: UInt64, _ isResponse: Bool) -> Fact
-    ) async throws -> [Fact] {
+    private func readChunks<Summary: Sendable>(
+        _ count: Int, of peer: RawPeer, _ summarize: @escaping @Sendable (_ id: UInt64, _ isResponse: Bool) -> Summary
+    ) async throws -> [Summary] {
         let box = UncheckedBox(peer)
         return try await RawPeer.blocking {
-            var facts: [Fact] = []
-            while facts.count < count, let more = box.value.read() {
+            var summaries: [Summary] = []
+            while summaries.count < count, let more = box.value.read() {
                 for case .chunk(let id, let isResponse, _) in more {
-                    facts.append(fact(id, isResponse))
-                    guard box.value.write(SampleFrame.bytes(of: [.taken(chunks: 1)])) else { return facts }
+                    summaries.append(summarize(id, isResponse))
+                    guard box.value.write(SampleFrame.bytes(of: [.taken(chunks: 1)])) else { return summaries }
                 }
             }
-            return facts
+            return summaries
         }
     }
 

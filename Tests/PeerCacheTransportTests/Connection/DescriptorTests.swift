@@ -33,7 +33,7 @@ import PeerCacheTestTraits
 
     /// Run this test alone, with `PEERCACHE_NO_FILES=1 Tests/run --filter acceptingPauses`. Dispatch periodically opens files to monitor
     /// its threads, and terminates the process if that fails.
-    @Test(.enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_NO_FILES"] != nil, "it can end the whole test process"))
+    @Test(.enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_NO_FILES"] != nil, "this test can terminate the test process"))
     func acceptingPausesWhenDescriptorsRunOut() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), lines = Recorder<String>()
         let bench = try await TransportBench {

@@ -81,7 +81,7 @@ import PeerCacheTestTraits
             for sequence in 1...100 { dropped += connection.post(.ping(sequence: UInt64(sequence), placement: 0, updates: claims)) }
             #expect(dropped > 50)
             let box = UncheckedBox(peer)
-            let heard = try await RawPeer.blocking {
+            let received = try await RawPeer.blocking {
                 var sequences: [UInt64] = []
                 while sequences.last != 100, let messages = box.value.read() {
                     for case .gossip(.ping(let sequence, _, _)) in messages { sequences.append(sequence) }
@@ -89,7 +89,7 @@ import PeerCacheTestTraits
                 return sequences
             }
             // The dropped messages may include the transport's own gossip.
-            #expect((1...50).contains(heard.count) && heard == (0..<heard.count).map { UInt64(101 - heard.count + $0) })
+            #expect((1...50).contains(received.count) && received == (0..<received.count).map { UInt64(101 - received.count + $0) })
             peer.closeBothWays()
         }
     }

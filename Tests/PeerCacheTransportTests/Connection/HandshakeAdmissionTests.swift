@@ -31,11 +31,11 @@ import PeerCacheTestTraits
     /// One address may have 32 pending handshakes. Each further one closes the oldest, so a member at the same address can still connect.
     @Test func perAddressLimitClosesOldestHandshake() async throws {
         try await TransportBench.run { bench in
-            let silent = try await silent(bench, 35)
+            let idle = try await silent(bench, 35)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 3 })
             let member = try await member(bench, id(1))
             #expect(bench.transport.counts.handshakesRefused == 4)
-            let isClosed = try await RawPeer.blocking { silent.value[0].read() == nil }
+            let isClosed = try await RawPeer.blocking { idle.value[0].read() == nil }
             #expect(isClosed)
             withExtendedLifetime(member) {}
         }
@@ -82,11 +82,11 @@ import PeerCacheTestTraits
     #if os(Linux)  // Other systems have only one loopback address.
     @Test func globalLimitClosesOldestHandshake() async throws {
         try await TransportBench.run { bench in
-            let silent = try await silent(bench, 8, from: 2...10)
+            let idle = try await silent(bench, 8, from: 2...10)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 8 })
             let member = try await member(bench, id(1))
             #expect(bench.transport.counts.handshakesRefused == 9)
-            withExtendedLifetime((silent, member)) {}
+            withExtendedLifetime((idle, member)) {}
         }
     }
     #endif

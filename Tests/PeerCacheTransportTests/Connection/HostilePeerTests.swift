@@ -47,7 +47,7 @@ import PeerCacheTestTraits
                 for _ in 0..<300 where !peer.write(flood) { return true }
                 return false
             }
-            #expect(isCut, "60 MB were taken in after the goodbye")
+            #expect(isCut, "60 MB were accepted after the goodbye")
         }
     }
 
@@ -94,13 +94,13 @@ import PeerCacheTestTraits
             let value = [UInt8](repeating: 3, count: 1000)
             async let served: Bool = RawPeer.blocking {
                 let peer = try RawPeer(port: port)
-                var unasked = OwnedResponse(id: 0, status: .ok)
-                unasked.chunkedBytes = UInt64(ConnectionLimits().valueBytesMax)
-                let unaskeds = (1...64).flatMap { number in
-                    unasked.id = UInt64(number) << 40 | 77
-                    return SampleFrame.bytes(of: [.response(unasked)])
+                var unsolicited = OwnedResponse(id: 0, status: .ok)
+                unsolicited.chunkedBytes = UInt64(ConnectionLimits().valueBytesMax)
+                let unsolicitedFrames = (1...64).flatMap { number in
+                    unsolicited.id = UInt64(number) << 40 | 77
+                    return SampleFrame.bytes(of: [.response(unsolicited)])
                 }
-                guard peer.write(introduction + unaskeds), peer.readAnswer() else { return false }
+                guard peer.write(introduction + unsolicitedFrames), peer.readAnswer() else { return false }
                 while let messages = peer.read() {
                     for case .request(let request) in messages {
                         var response = OwnedResponse(id: request.id, status: .ok)
@@ -142,7 +142,7 @@ import PeerCacheTestTraits
             #expect(try await eventually { connection.requestsInFlight == 1 })
             _ = peer.value.write(SampleFrame.bytes(of: [.goodbye(.duplicate)]))
             #expect(try await eventually { directory.connection(to: id(1)) == nil })
-            #expect(connection.requestsInFlight == 1, "it has ended already")
+            #expect(connection.requestsInFlight == 1, "the request stays in flight until the connection closes")
             peer.value.closeBothWays()
             #expect(await unanswered.isClosed)
         }

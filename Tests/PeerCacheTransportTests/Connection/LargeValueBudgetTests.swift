@@ -59,9 +59,9 @@ import PeerCacheTestTraits
                 Task { over.append(await call(connection) { !left.all.isEmpty }) }
             }
             try await Task.sleep(for: .milliseconds(300))
-            #expect(over.all.isEmpty, "somebody waits for them")
+            #expect(over.all.isEmpty, "the calls still have waiting callers")
             left.append(true)
-            #expect(try await eventually { over.all.count == 3 }, "two of a megabyte may stay")
+            #expect(try await eventually { over.all.count == 3 }, "two 1 MB values may stay queued")
             #expect(over.all.allSatisfy { $0 == .overloaded })
             waiting.cancel()
             for copy in copies { copy.cancel() }
@@ -83,11 +83,11 @@ import PeerCacheTestTraits
     @Test func largeResponsesAreAdmittedInOrder() async throws {
         try await TransportBench.run(limits: { $0.largeBytesMax = 2 << 20 }) { bench in
             let (peer, connection) = try await bench.peer(id)
-            let begun = Recorder<UInt64>()
+            let started = Recorder<UInt64>()
             for id in 1...4 as ClosedRange<UInt64> {
-                connection.reserve(for: Self.megabyte, answering: id, isRetainedByQueue: false) { begun.append(id) }
+                connection.reserve(for: Self.megabyte, answering: id, isRetainedByQueue: false) { started.append(id) }
             }
-            #expect(begun.all == [1, 2])
+            #expect(started.all == [1, 2])
             // The peer cancels the third request. Once its next request has been handled, so has the cancellation.
             var frames = OutboundFrames()
             frames.append(cancel: 3)
@@ -97,7 +97,7 @@ import PeerCacheTestTraits
             _ = peer.write(Array(frames.take(hlc: 0).readableBytesView))
             #expect(try await eventually { bench.handler.requests == 1 })
             connection.releaseReservation(room: Self.megabyte)
-            #expect(begun.all == [1, 2, 4])
+            #expect(started.all == [1, 2, 4])
             peer.closeBothWays()
         }
     }

@@ -33,8 +33,8 @@ import PeerCacheTestTraits
         #expect(clock == 77)
         #expect(try decoded(sent) == [.response(OwnedResponse(id: 2, status: .absent)), .cancel(id: 1), .goodbye(.idle)])
         #expect(frames.isEmpty && frames.byteCount == 0)
-        let nothing = frames.take(hlc: 78)
-        #expect(nothing.readableBytes == 0)
+        let emptyFrame = frames.take(hlc: 78)
+        #expect(emptyFrame.readableBytes == 0)
     }
 
     @Test(arguments: Seeds.chosen(1...20)) func framesAreSplitAtTargetSize(seed: UInt64) throws {

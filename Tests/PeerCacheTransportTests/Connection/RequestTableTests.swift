@@ -39,7 +39,7 @@ private final class Bench<Waiter> {
     @Test func unknownIDsHaveNoWaiter() throws {
         let table = Bench<String>(countMax: 4)
         let id = try #require(table.insert("a"))
-        for strange in [0, 1, UInt64(UInt32.max), 1 << 63, .max, id &+ 1, id &+ 1 << 32] { #expect(table.take(strange) == nil) }
+        for unknown in [0, 1, UInt64(UInt32.max), 1 << 63, .max, id &+ 1, id &+ 1 << 32] { #expect(table.take(unknown) == nil) }
         #expect(table.take(id) == "a")
     }
 
@@ -80,7 +80,7 @@ private final class Bench<Waiter> {
         var random = SeededRandom(seed: seed)
         let table = Bench<UInt64>(countMax: 16)
         var model: [UInt64: (waiter: UInt64, deadline: Int64)] = [:]
-        var gone: [UInt64] = []
+        var finished: [UInt64] = []
         var now: Int64 = 0
         for step in 0..<3000 as Range<UInt64> {
             let known = model.keys.sorted().randomElement(using: &random)
@@ -90,20 +90,20 @@ private final class Bench<Waiter> {
                 let id = table.insert(step, now: now, deadline: deadline)
                 #expect((id == nil) == (model.count == 16), "PEERCACHE_SEED=\(seed), step \(step)")
                 guard let id else { continue }
-                #expect(id != 0 && model[id] == nil && !gone.contains(id), "PEERCACHE_SEED=\(seed), step \(step)")
+                #expect(id != 0 && model[id] == nil && !finished.contains(id), "PEERCACHE_SEED=\(seed), step \(step)")
                 model[id] = (step, deadline)
             case 3, 4:
-                let id = random.next() % 4 == 0 ? gone.randomElement(using: &random) : known
+                let id = random.next() % 4 == 0 ? finished.randomElement(using: &random) : known
                 guard let id else { continue }
                 #expect(table.take(id) == model.removeValue(forKey: id)?.waiter, "PEERCACHE_SEED=\(seed), step \(step)")
-                gone.append(id)
+                finished.append(id)
             default:
                 now += Int64(random.next() % 20)
                 let expired = table.takeExpired(now: now)
                 let due = model.filter { $0.value.deadline <= now }
                 #expect(Set(expired.map(\.id)) == Set(due.keys), "PEERCACHE_SEED=\(seed), step \(step)")
                 for id in due.keys { model[id] = nil }
-                gone += due.keys
+                finished += due.keys
             }
             #expect(table.count == model.count, "PEERCACHE_SEED=\(seed), step \(step)")
         }

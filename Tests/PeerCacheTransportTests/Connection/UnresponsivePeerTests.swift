@@ -31,9 +31,9 @@ import PeerCacheTestTraits
             let (peer, connection) = try await bench.peer(id)
             #expect(await call(connection) == .failure(.timedOut))
             // If they did not fail immediately, each of these calls would take a second.
-            let began = ContinuousClock.now
+            let start = ContinuousClock.now
             for _ in 0..<100 { #expect(await call(connection) == .failure(.timedOut)) }
-            #expect(ContinuousClock.now - began < .seconds(20))
+            #expect(ContinuousClock.now - start < .seconds(20))
             #expect(connection.requestsInFlight == 0)
 
             #expect(peer.write(answers(to: [4711])))
@@ -44,13 +44,13 @@ import PeerCacheTestTraits
                     for case .request(let request) in messages { _ = box.value.write(answers([request.id])) }
                 }
             }
-            try await until("it is heard") { await call(connection) == .success(.ok) }
+            try await until("the peer is responsive again") { await call(connection) == .success(.ok) }
             peer.closeBothWays()
             try await answer
         }
     }
 
-    @Test func silenceLimitEndsACallBeforeThePeerCountsAsSilent() async throws {
+    @Test func silenceLimitEndsACallBeforeThePeerCountsAsUnresponsive() async throws {
         try await TransportBench.run(limits: { $0.unresponsiveTimeout = .seconds(10_000) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             #expect(await call(connection, silenceLimit: 300_000_000) == .failure(.timedOut))
@@ -58,7 +58,9 @@ import PeerCacheTestTraits
             let refused = await connection.call(deadlineNanoseconds: .max, silenceLimit: 100_000_000) { _, _ in
                 isSent.withLock { $0 = true }
             }
-            #expect(refused.map(\.status) == .failure(.timedOut) && !isSent.withLock(\.self), "the probe has been unanswered for longer")
+            #expect(
+                refused.map(\.status) == .failure(.timedOut) && !isSent.withLock(\.self),
+                "the probe has been unanswered for longer than the limit")
             peer.closeBothWays()
         }
     }

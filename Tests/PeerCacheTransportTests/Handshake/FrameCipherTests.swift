@@ -63,11 +63,11 @@ import PeerCacheTestTraits
             } catch { return error == .notAuthentic ? -1 - count : .min }
         }
         #expect(opened(frames) == 3)
-        #expect(opened([frames[1]]) == -1, "the first is lost")
-        #expect(opened([frames[0], frames[2]]) == -2, "the second is lost")
-        #expect(opened([frames[0], frames[0]]) == -2, "the first comes twice")
-        #expect(opened([frames[1], frames[0]]) == -1, "two have changed places")
-        #expect(opened([own]) == -1, "its own frame comes back")
+        #expect(opened([frames[1]]) == -1, "the first frame is lost")
+        #expect(opened([frames[0], frames[2]]) == -2, "the second frame is lost")
+        #expect(opened([frames[0], frames[0]]) == -2, "the first frame is replayed")
+        #expect(opened([frames[1], frames[0]]) == -1, "two frames are reordered")
+        #expect(opened([own]) == -1, "a frame is reflected to its sender")
         for bit in 0..<frames[0].count * 8 {
             // If the bit is in the length, the splitter may wait for more bytes. In either case, no frame is returned.
             let count = opened([frames[0].flipping(bit: bit)])

@@ -15,7 +15,7 @@ import PeerCacheTestTraits
     @Test(arguments: [UInt64(1)])
     func randomOrTruncatedHandshakesNeverReachDecoder(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        var decoderCalls = 0, dialerBelieved = 0, answers = 0
+        var decoderCalls = 0, dialerAccepted = 0, answers = 0
         let valid = Fixture.dialer(seed: 3).hello
         for round in 0..<Self.rounds {
             var dialer = Fixture.dialer(seed: 4), listener = Fixture.listener(seed: 5)
@@ -25,13 +25,13 @@ import PeerCacheTestTraits
                 answers += 1
                 let finish = Self.bytes(random.next() % 2 == 0 ? 32 : Int(random.next() % 40), &random)
                 if (try? listener.handle(finish: finish)) != nil { decoderCalls += 1 }
-                if round % 64 == 0, dialer.errorOfAnswer(Self.damaged(answer, &random)) == nil { dialerBelieved += 1 }
+                if round % 64 == 0, dialer.errorOfAnswer(Self.damaged(answer, &random)) == nil { dialerAccepted += 1 }
             } else {
                 if (try? listener.handle(finish: Self.bytes(32, &random))) != nil { decoderCalls += 1 }
-                if dialer.errorOfAnswer(Self.damaged(hello, &random)) == nil { dialerBelieved += 1 }
+                if dialer.errorOfAnswer(Self.damaged(hello, &random)) == nil { dialerAccepted += 1 }
             }
         }
-        #expect(decoderCalls == 0 && dialerBelieved == 0, "seed \(seed)")
+        #expect(decoderCalls == 0 && dialerAccepted == 0, "seed \(seed)")
         #expect(answers >= Self.rounds / 32)
     }
 
@@ -156,10 +156,10 @@ import PeerCacheTestTraits
     /// A clone of this process has the same ID at another address. Both sides accept that ID only after authenticating it.
     @Test func ownIDIsAuthenticatedLikeAnyOther() {
         let own = Fixture.configuration(Fixture.dialerID)
-        let twin = Exchange(Fixture.dialer(), Fixture.listener(own))
-        #expect(twin.dialerResult?.peer == Fixture.dialerID && twin.listenerResult?.peer == Fixture.dialerID)
-        let stranger = Exchange(Fixture.dialer(), Fixture.listener(own), changeFinish: { $0.flipping(bit: 1) })
-        #expect(stranger.listenerError == .wrongProof)
+        let duplicate = Exchange(Fixture.dialer(), Fixture.listener(own))
+        #expect(duplicate.dialerResult?.peer == Fixture.dialerID && duplicate.listenerResult?.peer == Fixture.dialerID)
+        let tampered = Exchange(Fixture.dialer(), Fixture.listener(own), changeFinish: { $0.flipping(bit: 1) })
+        #expect(tampered.listenerError == .wrongProof)
         let impostor = Exchange(
             Fixture.dialer(), Fixture.listener(), changeAnswer: { $0.replacing(80..<96, with: Fixture.dialer().hello[96..<112]) })
         #expect(impostor.failedOnBothSides && impostor.dialerError == .wrongProof)

@@ -149,14 +149,14 @@ import PeerCacheTestTraits
         let configuration = Fixture.configuration(Fixture.dialerID)
         let keys = try #require(exchange.dialerResult?.frameKeys)
         let derived = keys.dialerToListener.testBytes.map(String.init).joined(separator: ", ")
-        let things: [Any] = [
+        let subjects: [Any] = [
             Fixture.oldSecret, Fixture.ring(Fixture.oldSecret), configuration, Fixture.dialer(), listener, exchange, hashKey,
             hashKey.hashSecret(cache: "users"),
         ]
-        for thing in things {
+        for subject in subjects {
             var dumped = ""
-            dump(thing, to: &dumped)
-            for shown in ["\(thing)", String(reflecting: thing), dumped] {
+            dump(subject, to: &dumped)
+            for shown in ["\(subject)", String(reflecting: subject), dumped] {
                 #expect(!shown.contains(text) && !shown.contains(listing) && !shown.contains(derived))
                 #expect(!shown.contains("SecureBytes") && !shown.contains("PrivateKey"))
             }

@@ -13,10 +13,10 @@ import PeerCacheTestTraits
         #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
         #expect(dialer.role == .peer && listener.role == .observer)
         #expect(dialer.version == 5 && listener.version == 5)
-        let ours = try #require(dialer.frameKeys), theirs = try #require(listener.frameKeys)
-        let there = ours.dialerToListener.testBytes, back = ours.listenerToDialer.testBytes
-        #expect(there == theirs.dialerToListener.testBytes && back == theirs.listenerToDialer.testBytes)
-        #expect(there != back && there.count == 32)
+        let dialerKeys = try #require(dialer.frameKeys), listenerKeys = try #require(listener.frameKeys)
+        let forward = dialerKeys.dialerToListener.testBytes, back = dialerKeys.listenerToDialer.testBytes
+        #expect(forward == listenerKeys.dialerToListener.testBytes && back == listenerKeys.listenerToDialer.testBytes)
+        #expect(forward != back && forward.count == 32)
         #expect(exchange.hello.count == HandshakeSize.hello && exchange.answer.count == HandshakeSize.answer)
         #expect(exchange.finish.count == HandshakeSize.finish)
     }

@@ -53,7 +53,7 @@ import PeerCacheTestTraits
         #expect(clock.merge((now + 5_000) << 16))
         #expect(clock.mint(above: 0, until: now + 4_000) == nil)
         #expect(clock.mint(above: (now + 8_000) << 16, until: now + 7_000) == nil)
-        #expect(clock.reading() >> 16 >= now + 8_000, "who is refused is told that")
+        #expect(clock.reading() >> 16 >= now + 8_000, "the clock advances even if minting is refused")
         #expect(clock.mint(above: 0, until: now + 60_000) != nil)
     }
 
@@ -74,7 +74,7 @@ import PeerCacheTestTraits
             let frame = SampleFrame.bytes(of: [.request(OwnedRequest(kind: .readClock))], hlc: ahead)
             let script = try bench.introduction(of: Self.id) + frame
             #expect(try await goodbyes(to: script, at: bench.port) == [.idle])
-            #expect(bench.transport.clock.reading() < ahead, "it was merged")
+            #expect(bench.transport.clock.reading() < ahead, "the skewed clock must not be merged")
         }
     }
 

@@ -26,8 +26,8 @@ import PeerCacheTestTraits
             #expect(try await RawPeer.blocking { box.value.write(SampleFrame.bytes(of: [accusation]) + lists) })
             let joined = { bench.events.count { if case .joined = $0 { true } else { false } } }
             #expect(try await eventually { joined() == 2001 }, "\(joined())")
-            let isTold = bench.events.contains(.selfRefuted)
-            #expect(isTold)
+            let hasRefuted = bench.events.contains(.selfRefuted)
+            #expect(hasRefuted)
         }
     }
 }

@@ -25,13 +25,13 @@ import PeerCacheTestTraits
 
     /// A lookup that hangs for one name must not prevent the other names from being returned.
     @Test func slowNameDoesNotHideOthers() async throws {
-        let isOver = DispatchSemaphore(value: 0)
-        defer { isOver.signal() }
+        let finished = DispatchSemaphore(value: 0)
+        defer { finished.signal() }
         let targets = [(port: UInt16(1), name: "slow")] + (2...20).map { (port: UInt16($0), name: "quick") }
         let error = await #expect(throws: AddressResolutionError.self) {
             try await asking(targets) {
                 try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0, within: .seconds(3)) { host, port in
-                    if host == "slow" { _ = isOver.wait(timeout: .now() + 30) }
+                    if host == "slow" { _ = finished.wait(timeout: .now() + 30) }
                     return [PeerAddress(host: "127.0.0.1", port: port)]
                 }
             }
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
 
     /// Discovery is retried even if the previous call never returns and ignores cancellation.
     @Test(arguments: [true, false]) func hangingDiscoveryTimesOutAndIsRetried(isCancellable: Bool) async throws {
-        let asked = Lock(0), waiting = Lock<[CheckedContinuation<Void, Never>]>([])
+        let lookups = Lock(0), waiting = Lock<[CheckedContinuation<Void, Never>]>([])
         defer { for continuation in waiting.withLock({ $0 }) { continuation.resume() } }
         let lines = Recorder<String>()
         let bench = try await TransportBench {
@@ -51,13 +51,13 @@ import PeerCacheTestTraits
             $0.discoveryTimeout = .milliseconds(50)
             $0.gossip.resolveEveryAlone = .milliseconds(100)
             $0.discovery = {
-                asked.withLock { $0 += 1 }
+                lookups.withLock { $0 += 1 }
                 if isCancellable { try await Task.sleep(for: .seconds(1000)) }
                 await withCheckedContinuation { continuation in waiting.withLock { $0.append(continuation) } }
                 return []
             }
         }
-        #expect(try await eventually { asked.withLock { $0 } >= 2 })
+        #expect(try await eventually { lookups.withLock { $0 } >= 2 })
         #expect(try await eventually { lines.all.contains("`discovery` timed out") })
         await bench.stop()
     }
@@ -68,12 +68,12 @@ import PeerCacheTestTraits
         }
         #expect(error?.isNameUnknown == true)
         #expect(error?.description == "cannot resolve \"_cache._tcp.example.org.\": no such name")
-        let nobody = await #expect(throws: AddressResolutionError.self) {
+        let unresolved = await #expect(throws: AddressResolutionError.self) {
             try await asking([(1, "no-such-host.invalid")]) {
                 try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0)
             }
         }
-        #expect(nobody?.host == "no-such-host.invalid")
+        #expect(unresolved?.host == "no-such-host.invalid")
         let refused = await #expect(throws: AddressResolutionError.self) {
             try await asking([], code: 5) { try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0) }
         }

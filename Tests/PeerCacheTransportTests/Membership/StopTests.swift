@@ -20,9 +20,9 @@ import PeerCacheTestTraits
         }
         let (peer, _) = try await bench.peer(id)
         let box = UncheckedBox(peer)
-        async let heard = RawPeer.blocking { box.value.readAll() }
+        async let received = RawPeer.blocking { box.value.readAll() }
         await bench.stop()
-        let messages = try await heard
+        let messages = try await received
         let left = messages.firstIndex { message in
             guard case .gossip(.updates(_, let claims)) = message else { return false }
             return claims.contains { $0.id == TransportBench.id && $0.status == .left }

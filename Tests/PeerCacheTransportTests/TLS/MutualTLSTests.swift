@@ -67,7 +67,7 @@ import PeerCacheTestTraits
                 #expect(answer?.status == .ok)
             }
             let recorded = Data(relay.recorded)
-            #expect(recorded.count > values.reduce(0) { $0 + $1.count }, "it went this way")
+            #expect(recorded.count > values.reduce(0) { $0 + $1.count }, "the traffic passed through the relay")
             for text in [marker, "127.0.0.1", "PCACHE"] { #expect(recorded.range(of: Data(text.utf8)) == nil, "\(text)") }
         }
     }
@@ -90,9 +90,9 @@ import PeerCacheTestTraits
 
     enum Stranger: CaseIterable, Sendable { case wrongName, wrongRoot, expired, withoutTLS, withSecret }
 
-    private func configuration(of stranger: Stranger) throws -> @Sendable (inout TransportConfiguration) -> Void {
+    private func configuration(of kind: Stranger) throws -> @Sendable (inout TransportConfiguration) -> Void {
         let tls: MutualTLS
-        switch stranger {
+        switch kind {
         case .wrongName: tls = try self.tls(certificates.make("stranger", name: "web.internal"))
         case .wrongRoot: tls = try self.tls(certificates.make("stranger", root: "theirs"))
         case .expired: tls = try self.tls(certificates.make("stranger", days: -1))
@@ -102,13 +102,13 @@ import PeerCacheTestTraits
         return { $0.tls = tls }
     }
 
-    @Test(arguments: Stranger.allCases, [true, false]) func foreignPeersGetRejectionReason(stranger: Stranger, dials: Bool) async throws {
-        let ours = try tls(certificates.make("ours")), theirs = try configuration(of: stranger)
-        let reason: ForeignReason = stranger == .withoutTLS || stranger == .withSecret ? .encryption : .certificate
-        try await connect({ if dials { theirs(&$0) } else { $0.tls = ours } }, to: { if dials { $0.tls = ours } else { theirs(&$0) } }) {
+    @Test(arguments: Stranger.allCases, [true, false]) func foreignPeersGetRejectionReason(kind: Stranger, dials: Bool) async throws {
+        let local = try tls(certificates.make("ours")), remote = try configuration(of: kind)
+        let reason: ForeignReason = kind == .withoutTLS || kind == .withSecret ? .encryption : .certificate
+        try await connect({ if dials { remote(&$0) } else { $0.tls = local } }, to: { if dials { $0.tls = local } else { remote(&$0) } }) {
             dialer, listener, _ in
-            let isTold = try await eventually { dialer.evidence.contains(.foreign(reason)) }
-            #expect(isTold, "\(dialer.evidence)")
+            let isReported = try await eventually { dialer.evidence.contains(.foreign(reason)) }
+            #expect(isReported, "\(dialer.evidence)")
             #expect(dialer.transport.counts.connectionsOpened == 0 && listener.transport.counts.connectionsOpened == 0)
         }
     }
@@ -124,10 +124,10 @@ import PeerCacheTestTraits
         // Certificates that were signed by the root itself or by a sibling CA are not trusted.
         try certificates.makeAuthority("sibling")
         for root in ["ours", "sibling"] {
-            let stranger = try tls(certificates.make("stranger", root: root, trusting: "peers"))
-            try await connect({ $0.tls = stranger }, to: { $0.tls = other }) { dialer, _, _ in
-                let isTold = try await eventually { dialer.evidence.contains(.foreign(.certificate)) }
-                #expect(isTold)
+            let untrusted = try tls(certificates.make("stranger", root: root, trusting: "peers"))
+            try await connect({ $0.tls = untrusted }, to: { $0.tls = other }) { dialer, _, _ in
+                let isReported = try await eventually { dialer.evidence.contains(.foreign(.certificate)) }
+                #expect(isReported)
                 #expect(dialer.transport.counts.connectionsOpened == 0)
             }
         }
@@ -136,8 +136,8 @@ import PeerCacheTestTraits
     // MARK: Files
 
     @Test func renewedFilesAreUsedWithoutARestart() async throws {
-        let ours = try tls(certificates.make("ours")), files = try certificates.make("renewed", days: -1), renewed = try tls(files)
-        try await connect({ $0.tls = renewed }, to: { $0.tls = ours }) { dialer, _, _ in
+        let local = try tls(certificates.make("ours")), files = try certificates.make("renewed", days: -1), renewed = try tls(files)
+        try await connect({ $0.tls = renewed }, to: { $0.tls = local }) { dialer, _, _ in
             #expect(try await eventually { dialer.evidence.contains(.foreign(.certificate)) })
             // The key is replaced after the certificate, so the two do not match for a while.
             let next = try certificates.make("next")
@@ -150,14 +150,14 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [false, true]) func filesWithByteOrderMarksAndCRLFAreRead(isUTF16: Bool) async throws {
-        let ours = try tls(certificates.make("ours")), files = try certificates.make("windows")
+        let local = try tls(certificates.make("ours")), files = try certificates.make("windows")
         for path in [files.certificate, files.key, files.roots] {
             let text = try "\u{FEFF}" + String(contentsOfFile: path, encoding: .utf8).replacing("\n", with: "\r\n")
             let bytes = isUTF16 ? text.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] } : Array(text.utf8)
             try Data(bytes).write(to: URL(fileURLWithPath: path))
         }
         let windows = try tls(files)
-        try await connect({ $0.tls = windows }, to: { $0.tls = ours }) { dialer, _, _ in
+        try await connect({ $0.tls = windows }, to: { $0.tls = local }) { dialer, _, _ in
             let connection = try await dialer.connection(to: Self.listener)
             #expect(!connection.isPlain)
         }
