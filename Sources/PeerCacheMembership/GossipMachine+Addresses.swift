@@ -84,7 +84,7 @@ extension GossipMachine {
         if includesOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
         var taken: Set<PeerAddress> = []  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
-        var dead: [Member] = [], young: [Member] = []
+        var dead: [Member] = [], recent: [Member] = []
         for member in members.values where member.status == .dead && !taken.contains(member.record.address) {
             let diedAt = HybridLogicalClock.milliseconds(of: min(now.hlc, member.since))
             let age = Duration.milliseconds(Int64(clamping: now.clusterMilliseconds - diedAt))
@@ -92,13 +92,13 @@ extension GossipMachine {
             if age >= Self.unlistedRetryFor, !seeds.isEmpty, seeds[member.record.address] == nil { continue }
             guard links[member.record.id] == nil, canDial(member.record.address) else { continue }
             dead.append(member)
-            if age < Self.recentDeathWindow { young.append(member) }
+            if age < Self.recentDeathWindow { recent.append(member) }
         }
-        retryAt = now + random.jittered(young.isEmpty ? configuration.retryEvery : retryEveryYoung)
+        retryAt = now + random.jittered(recent.isEmpty ? configuration.retryEvery : retryEveryYoung)
         // Every second retry chooses among all dead members, so that a steady stream of deaths does not starve the older ones.
         retries &+= 1
-        if young.isEmpty || retries.isMultiple(of: 2) { young = dead }
-        guard dials.count < configuration.dialsMax, let member = young.randomElement(using: &random) else { return }
+        if recent.isEmpty || retries.isMultiple(of: 2) { recent = dead }
+        guard dials.count < configuration.dialsMax, let member = recent.randomElement(using: &random) else { return }
         startDial(to: member.record.address, .deadMember, expecting: member.record.id, limit: configuration.dialTimeout)
     }
 

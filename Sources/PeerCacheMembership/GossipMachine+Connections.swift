@@ -24,7 +24,7 @@ extension GossipMachine {
         let isNewcomer = members[peer] == nil
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
-            // The record was rejected. If its origin tag is taken, send the holder's record so that the peer generates a new ID.
+            // The record was rejected. If its origin tag is taken, send that member's record so that the peer generates a new ID.
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
             if let existing = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
                 send(.updates(placement: digest, [MemberUpdate(existing, withRecord: true)]), to: peer, on: id)
@@ -149,15 +149,15 @@ extension GossipMachine {
     /// survives, or simply the oldest if one side dialled them all. Only its dialer closes a duplicate, so that both ends agree.
     private mutating func closeDuplicates(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
-        var kept: [Link.Open] = []
+        var retained: [Link.Open] = []
         for connection in open {
             if replacesStuck, connection.id != newest, isStuck(connection) {
                 close(connection.id, of: peer, .replaced)
             } else {
-                kept.append(connection)
+                retained.append(connection)
             }
         }
-        let responsive = kept.filter { !isStuck($0) }
+        let responsive = retained.filter { !isStuck($0) }
         if responsive.count > 1 {
             let isLower = me.id < peer
             let survivor = responsive.first { Self.isInbound($0.id) != isLower } ?? responsive[0]

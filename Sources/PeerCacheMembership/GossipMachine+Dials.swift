@@ -12,8 +12,8 @@ extension GossipMachine {
 
     /// Schedules a dial to the member after `wait`, unless an earlier one is already scheduled.
     mutating func dial(_ peer: PeerID, in wait: Duration) {
-        let rest = members[peer].flatMap { clockSkewCooldownEnd(of: $0.record.address) }
-        let at = max(now + wait, rest ?? now)
+        let cooldownEnd = members[peer].flatMap { clockSkewCooldownEnd(of: $0.record.address) }
+        let at = max(now + wait, cooldownEnd ?? now)
         let isSet = links.change(peer) { link in
             if let earlier = link.dialAt, earlier <= at { return false }
             link.dialAt = at
@@ -112,7 +112,7 @@ extension GossipMachine {
     /// Handles a dial that ended without a successful handshake.
     mutating func failed(_ dial: Dial, _ outcome: ConnectionOutcome) {
         postpone(dial, atLeast: .zero)
-        var isRejection = false, rest: Duration?
+        var isRejection = false, cooldown: Duration?
         switch outcome {
         case .refused: isRejection = true
         case .foreign(.isSelf):
@@ -121,7 +121,7 @@ extension GossipMachine {
         case .foreign(let reason):
             handleForeignAddress(at: dial.address, reason)
             isRejection = reason == .cluster || reason == .secret  // Other reasons do not suggest that the member is gone.
-            rest = isRejection ? nil : self.cooldown(after: reason)
+            cooldown = isRejection ? nil : self.cooldown(after: reason)
         default: break
         }
         switch dial.target {
@@ -135,7 +135,7 @@ extension GossipMachine {
             guard case .member = dial.target, link.open.isEmpty, member.status.isPresent, keepsConnection(to: peer) else { return }
             let jitter = random.duration(upTo: link.backoff / 4)
             links.change(peer) { $0.backoff = min(configuration.backoffMax, Self.memberBackoffMax, $0.backoff * 2) }
-            self.dial(peer, in: rest ?? link.backoff + jitter)
+            self.dial(peer, in: cooldown ?? link.backoff + jitter)
         }
     }
 

@@ -20,7 +20,7 @@ extension GossipMachine {
         if !failed { hasDiscovered = true }
         if !hasDiscovered { answeredSince = nil } else if answeredSince == nil { answeredSince = now }
         updateSeeds(at: addresses)
-        // Do not check `solitude` here, because it reports `.searching` instead of `.unlisted` while addresses are still being tried.
+        // Do not check `bootstrapStatus`, because it reports `.searching` instead of `.unlisted` while addresses are still being tried.
         let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchMax
         if retriesSoon {
             resolveAt = resolveAt.map { min($0, now + random.jittered(Self.resolveEverySearching)) }
@@ -105,10 +105,10 @@ extension GossipMachine {
 
     /// Temporarily skips an address that does not belong to this cluster, and warns about it at most once per `warningEvery`.
     mutating func handleForeignAddress(at address: PeerAddress, _ reason: ForeignReason) {
-        let restUntil = now + cooldown(after: reason)
-        if let entry = seeds[address] { seeds[address]?.dialAt = max(entry.dialAt, restUntil) }
+        let cooldownEnd = now + cooldown(after: reason)
+        if let entry = seeds[address] { seeds[address]?.dialAt = max(entry.dialAt, cooldownEnd) }
         if let known = foreign[address], now - known.warnedAt < configuration.warningEvery {
-            foreign.change(address) { ($0.retryAt, $0.reason) = (restUntil, reason) }
+            foreign.change(address) { ($0.retryAt, $0.reason) = (cooldownEnd, reason) }
             return
         }
         if foreign.count >= configuration.candidatesMax {
@@ -116,7 +116,7 @@ extension GossipMachine {
             // Skip the warning, because it cannot be rate-limited without being recorded.
             if foreign.count >= configuration.candidatesMax { return }
         }
-        foreign[address] = ForeignAddress(retryAt: restUntil, warnedAt: now, reason: reason)
+        foreign[address] = ForeignAddress(retryAt: cooldownEnd, warnedAt: now, reason: reason)
         emit(reason == .clock ? .clockSkew(address) : .foreignPeer(address, reason))
     }
 
@@ -127,9 +127,9 @@ extension GossipMachine {
 
     /// Handles a member closing its connection because of clock skew.
     mutating func refusedForClock(by member: Member) {
-        let restUntil = now + cooldown(after: .clock)
+        let cooldownEnd = now + cooldown(after: .clock)
         seeds.updateAll { _, seed in
-            if seed.answered == member.record.id { seed.dialAt = max(seed.dialAt, restUntil) }
+            if seed.answered == member.record.id { seed.dialAt = max(seed.dialAt, cooldownEnd) }
         }
         handleForeignAddress(at: member.record.address, .clock)
     }

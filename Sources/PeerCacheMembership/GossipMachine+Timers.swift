@@ -116,10 +116,10 @@ extension GossipMachine {
         }
         guard let peak = placedHistory.max(by: { $0.others < $1.others }) else { return }
         let alive = others - suspectCount + leftCount - peak.left
-        func areMost(_ lost: Int) -> Bool { 2 * lost > peak.others && alive < lost }
-        var isIsolatedNow = areMost(suspectCount + deaths.values.count { $0 > peak.deaths })
+        func isMajority(_ lost: Int) -> Bool { 2 * lost > peak.others && alive < lost }
+        var isIsolatedNow = isMajority(suspectCount + deaths.values.count { $0 > peak.deaths })
         if isIsolatedNow {
-            isIsolatedNow = areMost(
+            isIsolatedNow = isMajority(
                 members.values.withoutSuccessor.count { member in
                     member.status == .suspect || deaths[member.record.id].map { $0 > peak.deaths } ?? false
                 })

@@ -22,9 +22,9 @@ package struct BucketSummary: Hashable, Sendable {
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
         let local = digest.advanced(to: newest), others = other.digest.advanced(to: newest)
-        let floor = max(watermark, other.watermark)
-        if floor == .zero, local.older != others.older { return true }
-        let first = floor == .zero ? 0 : UInt64(BucketDigest.unit(floor)) + 1
+        let highest = max(watermark, other.watermark)
+        if highest == .zero, local.older != others.older { return true }
+        let first = highest == .zero ? 0 : UInt64(BucketDigest.unit(highest)) + 1
         for back in 0..<UInt32(BucketDigest.units) where newest >= back && UInt64(newest - back) >= first {
             let cell = Int((newest - back) % UInt32(BucketDigest.units))
             if local.cells[cell] != others.cells[cell] { return true }
@@ -51,14 +51,14 @@ extension ByteStore {
         guard bucket.index >= 0 else { return nil }
         return shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
             guard shard.slots.isHeld(bucket.slot) else { return nil }
-            var leftOut = Stamp.zero
+            var omitted = Stamp.zero
             let watermark = shard.bucket(bucket, now: now, valueBytesMax: valueBytesMax) { id, key, info, value in
                 let fresh = info.withoutStaleWindow(staleWindow(of: id.cache))
-                if !withExpired, let expiry = fresh.expiry, now.isAtOrAfter(expiry) { return leftOut = max(leftOut, info.stamp) }
+                if !withExpired, let expiry = fresh.expiry, now.isAtOrAfter(expiry) { return omitted = max(omitted, info.stamp) }
                 body(id, key, fresh, value)
             }
             shard.transferWatermarks.visit(bucket) { gathered(CacheIndex($0), $1) }
-            return max(watermark, leftOut)
+            return max(watermark, omitted)
         }
     }
 
@@ -95,19 +95,19 @@ extension ByteStore {
     /// Drops the entries of a bucket that are below another replica's watermark, unless that replica still has the key. Such entries may be
     /// stale, because the other replica has dropped either the same entry or a newer one.
     /// - Parameters:
-    ///   - floor: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if it is not authoritative for that cache.
+    ///   - watermark: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if it is not authoritative for that cache.
     ///   - others: The keys that the other replica has.
     package func dropStaleEntries(
-        _ bucket: BucketIndex, now: Tick, except others: Set<OwnedKey> = [], below floor: (CacheIndex) -> Stamp
+        _ bucket: BucketIndex, now: Tick, except others: Set<OwnedKey> = [], below watermark: (CacheIndex) -> Stamp
     ) {
         var outdated: [(KeyID, [UInt8], Stamp)] = []
         _ = readBucket(bucket, now: now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-            let floor = floor(id.cache)
-            guard info.stamp < floor else { return }
+            let limit = watermark(id.cache)
+            guard info.stamp < limit else { return }
             let ownedKey = OwnedKey(cache: id.cache, bytes: Array(key))
-            if !others.contains(ownedKey) { outdated.append((id, ownedKey.bytes, floor)) }
+            if !others.contains(ownedKey) { outdated.append((id, ownedKey.bytes, limit)) }
         }
-        for (id, key, floor) in outdated { key.withUnsafeBytes { _ = drop(id, $0.bytes, below: floor) } }
+        for (id, key, limit) in outdated { key.withUnsafeBytes { _ = drop(id, $0.bytes, below: limit) } }
     }
 }
 

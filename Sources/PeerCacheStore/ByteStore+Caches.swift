@@ -42,7 +42,7 @@ extension ByteStore {
         clearCount.wrappingAdd(1, ordering: .acquiringAndReleasing)
     }
 
-    /// Forgets all cache clears and tag removals, because the peer's clock has moved backwards. Call this only while no slot is held.
+    /// Discards all cache clears and tag removals, because the peer's clock has moved backwards. Call this only while no slot is stored.
     package func resetClearWatermarks() {
         shared.caches.pointee.resetWatermarks()
         shared.tags.pointee.forget()

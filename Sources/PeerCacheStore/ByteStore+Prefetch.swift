@@ -34,9 +34,9 @@ extension StoreReader {
     @inline(__always)
     fileprivate func prefetchEntry(_ hash: UInt64, line: Int) -> Int {
         guard line != 0 else { return 0 }
-        let line = IndexLine(address: base + line), places = line.matches(UInt8(truncatingIfNeeded: hash &>> 32)).places
-        guard places != 0 else { return 0 }
-        let offset = Int(line.handle(places.trailingZeroBitCount)) &* 16
+        let line = IndexLine(address: base + line), positions = line.matches(UInt8(truncatingIfNeeded: hash &>> 32)).positions
+        guard positions != 0 else { return 0 }
+        let offset = Int(line.handle(positions.trailingZeroBitCount)) &* 16
         guard Arena.contains(offset, EntryRef.bytes, arena.pointee.readableEnd) else { return 0 }
         peercache_prefetch(base + offset)
         peercache_prefetch(base + offset + EntryRef.readableBytes - 1)  // One entry in four spans two cache lines.

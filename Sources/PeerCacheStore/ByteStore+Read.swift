@@ -44,7 +44,7 @@ extension ByteStore {
         for attempt in 1...Self.attempts {
             // The last attempt holds the lock for the whole copy, so that concurrent writes cannot starve the reader.
             let stepMax = attempt == Self.attempts ? Int.max : Self.stepBytes
-            let (result, isWhole) = shard(of: id).pointee.withLock { shard -> (ReadResult, Bool) in
+            let (result, isCopied) = shard(of: id).pointee.withLock { shard -> (ReadResult, Bool) in
                 guard let entry = shard.findAndRecordHit(id, key, now: now) else { return (.miss, true) }
                 let info = entry.info, range = info.range(withTags: withTags)
                 guard range.count <= destination.count else { return (.tooSmall(info), true) }
@@ -52,7 +52,7 @@ extension ByteStore {
                 if let start = destination.baseAddress { shard.copyContent(entry, range, to: start) }
                 return (.hit(info), true)
             }
-            guard !isWhole, case .hit(let info) = result, let start = destination.baseAddress else { return result }
+            guard !isCopied, case .hit(let info) = result, let start = destination.baseAddress else { return result }
             if copyInSteps(id, key, info, info.range(withTags: withTags), to: start) { return result }
         }
         return .miss

@@ -47,7 +47,7 @@ extension Shard {
             case nil: break
             }
         }
-        return order.removalCauses.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { RemovalRecord(cause: $0.fate, at: $0.at) }
+        return order.removalCauses.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { RemovalRecord(cause: $0.cause, at: $0.at) }
     }
 
     /// Returns why reads miss this entry, or `nil` if it is readable or records an absent value.

@@ -30,7 +30,7 @@ extension ByteStore {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.forget(slot.index) }
     }
 
-    /// Removes the matching caches' entries from a slot that is still held for other caches. Watermarks are not raised, because this peer
+    /// Removes the matching caches' entries from a slot that is still stored for other caches. Watermarks are not raised, because this peer
     /// no longer serves those entries. This takes O(entries in the slot), without releasing the shard's lock.
     package func release(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.forgetEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
@@ -42,13 +42,13 @@ extension ByteStore {
     }
 
     /// Returns whether a slot has neither entries nor watermarks, so that transferring it would have no effect. This includes slots that
-    /// are not held. It takes O(neighbouring entries in the index).
+    /// are not stored. It takes O(neighbouring entries in the index).
     package func isEmpty(_ slot: Slot) -> Bool {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.isBlank(slot.index) } ?? true
     }
 
     /// Raises a bucket's eviction watermark in O(1), without dropping any entries. It has no effect if the watermark is already as high or
-    /// the slot is not held. In stores below 8 MiB, neighbouring buckets of the slot share the watermark.
+    /// the slot is not stored. In stores below 8 MiB, neighbouring buckets of the slot share the watermark.
     /// - Parameter cacheWatermark: Returns the watermark of each cache. If it is `nil`, `stamp` applies to all caches.
     package func raiseWatermark(of bucket: BucketIndex, to stamp: Stamp, cacheWatermark: ((CacheIndex) -> Stamp)? = nil) {
         shard(ofSlot: bucket.slot)?.pointee.withLock { shard in

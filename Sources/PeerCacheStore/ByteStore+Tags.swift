@@ -133,9 +133,9 @@ extension Shard {
     ) -> UInt64 {
         var cursor = start, work = 0
         while cursor < index.hashes.upperBound, work < workMax {
-            let hash = UInt32(truncatingIfNeeded: cursor), place = index.place(hash)
-            cursor = index.end(of: place, hash)
-            index.withHandles(in: place.word) { handles in
+            let hash = UInt32(truncatingIfNeeded: cursor), location = index.place(hash)
+            cursor = index.end(of: location, hash)
+            index.withHandles(in: location.word) { handles in
                 for handle in handles {
                     work += 1 + Int(entries[handle].tagCount)
                     if entries[handle].tagCount > 0, isRemoved(self, entries[handle]) { drop(handle, .cleared) }

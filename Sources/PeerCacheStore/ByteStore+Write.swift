@@ -8,7 +8,7 @@ extension ByteStore {
     /// The number of attempts in which a writer prefers to evict older values of other shards before those of its own shard.
     private static let donorRoundsMax = 4
 
-    /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.forgotten`. That happens if
+    /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.discarded`. That happens if
     /// the key exceeds 1,024 bytes, the value exceeds an eighth of the limit or has already expired, or there is no room.
     /// - Parameters:
     ///   - tags: The value's tags, encoded as in ``ValueTags/bytes``.
@@ -28,11 +28,11 @@ extension ByteStore {
         }
     }
 
-    /// Writes a tombstone, even if the key has no entry. This works like ``set(_:_:value:tags:ttl:now:mint:)``. A result of `.forgotten`
+    /// Writes a tombstone, even if the key has no entry. This works like ``set(_:_:value:tags:ttl:now:mint:)``. A result of `.discarded`
     /// means that only the eviction watermark records the removal.
     /// - Parameters:
     ///   - version: The source version, for versioned caches. If it is `nil` for such a cache, the entry is dropped whatever its version,
-    ///     and the result is `.forgotten`.
+    ///     and the result is `.discarded`.
     ///   - keep: The time until which the tombstone is kept, if memory allows.
     package func remove(
         _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, keep: Tick, now: Tick, mint: (Stamp) -> Stamp?

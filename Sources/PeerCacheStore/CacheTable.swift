@@ -186,7 +186,7 @@ struct CacheTable: ~Copyable {
         }
     }
 
-    /// Resets the watermarks of all caches. Call this only while no slot is held.
+    /// Resets the watermarks of all caches. Call this only while no slot is stored.
     func resetWatermarks() {
         names.withLock { names in
             for cache in names.list.indices {
@@ -210,8 +210,8 @@ struct CacheTable: ~Copyable {
     @inline(__always)
     func isCleared(_ cache: UInt16, clock: UInt64, origin: UInt32) -> Bool {
         guard let cell = cell(cache) else { return false }
-        let floorClock = cell.pointee.watermarkClock.load(ordering: .acquiring)
-        if clock > floorClock { return false }
-        return clock < floorClock || Stamp(clock: clock, origin: origin) <= watermark(cache)
+        let limit = cell.pointee.watermarkClock.load(ordering: .acquiring)
+        if clock > limit { return false }
+        return clock < limit || Stamp(clock: clock, origin: origin) <= watermark(cache)
     }
 }

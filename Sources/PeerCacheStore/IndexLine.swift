@@ -42,7 +42,7 @@ struct IndexLine {
 
     /// Returns a bit mask of the occupied positions that have this tag, and the line's overflow count.
     @inline(__always)
-    func matches(_ tag: UInt8) -> (places: UInt32, overflow: UInt32) {
+    func matches(_ tag: UInt8) -> (positions: UInt32, overflow: UInt32) {
         let pattern = UInt64(tag) &* Self.ones
         let first = RelaxedAtomics.load(address)
         let second = RelaxedAtomics.load(address + 8)

@@ -83,7 +83,7 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
         }
     }
 
-    /// Forgets all removals, because the peer's clock has moved backwards.
+    /// Discards all removals, because the peer's clock has moved backwards.
     func forget() {
         guard let clocks else { return }
         for position in 0..<Self.count { clocks[position].store(0, ordering: .releasing) }

@@ -41,7 +41,7 @@ struct RemovalCauseTable: ~Copyable {
     }
 
     /// Returns the latest recorded cause for a hash, if any, and its time, which is interpolated. This reads one cache line.
-    func last(_ hash: UInt32) -> (fate: RemovalCause, at: Tick)? {
+    func last(_ hash: UInt32) -> (cause: RemovalCause, at: Tick)? {
         guard table.lines > 0 else { return nil }
         // The cursor does not wrap to zero here, so that the last cell still counts as part of the current lap.
         let line = table.line(hash), tag = Self.tag(hash), cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))

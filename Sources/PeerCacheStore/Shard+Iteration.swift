@@ -37,17 +37,17 @@ extension Shard {
 
     /// Drops the expired and cleared entries among `handles`, moves the remaining handles to the front, and returns their number.
     private mutating func dropUnreadable(_ handles: UnsafeMutableBufferPointer<UInt32>, now: Tick) -> Int {
-        var kept = 0
+        var retained = 0
         for handle in handles {
             let hasExpired = entries[handle].isExpired(at: now)
             if hasExpired || isCleared(entries[handle]) {
                 drop(handle, hasExpired ? .expired : .cleared)
             } else {
-                handles[kept] = handle
-                kept += 1
+                handles[retained] = handle
+                retained += 1
             }
         }
-        if kept < handles.count { publishAge() }
-        return kept
+        if retained < handles.count { publishAge() }
+        return retained
     }
 }

@@ -38,9 +38,9 @@ extension Shard {
     mutating func dropCleared(scanMax: Int, bytesMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         while clearingHash < index.hashes.upperBound, slice.examined < scanMax, slice.bytes < bytesMax {
-            let hash = UInt32(truncatingIfNeeded: clearingHash), place = index.place(hash)
-            clearingHash = index.end(of: place, hash)
-            index.withHandles(in: place.word) { handles in
+            let hash = UInt32(truncatingIfNeeded: clearingHash), location = index.place(hash)
+            clearingHash = index.end(of: location, hash)
+            index.withHandles(in: location.word) { handles in
                 slice.examined += handles.count
                 for handle in handles where isCleared(entries[handle]) {
                     slice.bytes += charge(entries[handle])

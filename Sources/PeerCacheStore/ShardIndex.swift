@@ -175,11 +175,11 @@ struct ShardIndex {
         line(block, number).setHandle(position, new)
     }
 
-    private func locate(_ hash: UInt32, _ handle: UInt32, _ block: IndexWord) -> (line: Int, place: Int)? {
+    private func locate(_ hash: UInt32, _ handle: UInt32, _ block: IndexWord) -> (line: Int, position: Int)? {
         guard !block.isEmpty else { return nil }
         var number = Self.line(hash, block.lines)
         for _ in 0..<min(block.lines, Self.probeMax) {
-            var candidates = line(block, number).matches(UInt8(truncatingIfNeeded: hash)).places
+            var candidates = line(block, number).matches(UInt8(truncatingIfNeeded: hash)).positions
             while candidates != 0 {
                 if line(block, number).handle(candidates.trailingZeroBitCount) == handle {
                     return (number, candidates.trailingZeroBitCount)

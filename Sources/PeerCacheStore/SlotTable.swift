@@ -27,7 +27,7 @@ struct SlotTable: ~Copyable {
 
     static func tableBytes(slots: Int, watermarksPerSlot: Int) -> Int { slots * watermarksPerSlot * 12 + slots / 8 }
 
-    // MARK: Held slots
+    // MARK: Stored slots
 
     @inline(__always)
     func isHeld(_ slot: Int) -> Bool {
@@ -57,7 +57,7 @@ struct SlotTable: ~Copyable {
         }
     }
 
-    /// The number of held slots.
+    /// The number of stored slots.
     var heldCount: Int { (0..<slots.count / 64).reduce(0) { $0 + isHeldBits[$1].nonzeroBitCount } }
 
     // MARK: Watermarks
@@ -67,7 +67,7 @@ struct SlotTable: ~Copyable {
         return (bucket.index >> (3 - watermarkBits)) - (slots.lowerBound << watermarkBits)
     }
 
-    /// Returns a bucket's watermark, or ``Stamp/zero`` if its slot is not held.
+    /// Returns a bucket's watermark, or ``Stamp/zero`` if its slot is not stored.
     func floor(_ bucket: BucketIndex) -> Stamp {
         guard let position = watermarkPosition(bucket) else { return .zero }
         return Stamp(clock: clocks[position], origin: origins[position])
@@ -83,7 +83,7 @@ struct SlotTable: ~Copyable {
         return position == end
     }
 
-    /// Raises a bucket's watermark. It has no effect if the watermark is already as high, or if the slot is not held.
+    /// Raises a bucket's watermark. It has no effect if the watermark is already as high, or if the slot is not stored.
     mutating func raiseFloor(_ bucket: BucketIndex, to stamp: Stamp) {
         guard let position = watermarkPosition(bucket), stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
         clocks[position] = stamp.clock

@@ -163,7 +163,7 @@ package final class TagRemovalLog: Sendable {
 
     func legacyClocksChanged() { state.withLock { publish(&$0) } }
 
-    /// Forgets all removals, because the peer's clock has moved backwards and they would apply to new writes. The memory stays reserved.
+    /// Discards all removals, because the peer's clock has moved backwards and they would apply to new writes. The memory stays reserved.
     func forget() {
         maintenance.withLock { _ in
             legacy.forget()

@@ -48,18 +48,18 @@ struct TransferWatermarks: Sendable {
     }
 
     /// Calls `body` with each cache's watermark for the whole bucket.
-    func visit(_ bucket: BucketIndex, _ body: (_ cache: UInt16, _ floor: Stamp) -> Void) {
+    func visit(_ bucket: BucketIndex, _ body: (_ cache: UInt16, _ stamp: Stamp) -> Void) {
         for transfer in slots[bucket.slot] ?? [] {
-            let floor = transfer.dropped.reduce(transfer.floor(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
-            body(transfer.cache, floor)
+            let stamp = transfer.dropped.reduce(transfer.floor(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
+            body(transfer.cache, stamp)
         }
     }
 
-    /// - Parameter floor: Returns the source's watermark for a cache.
-    mutating func raise(_ bucket: BucketIndex, to floor: (_ cache: UInt16) -> Stamp) {
+    /// - Parameter watermark: Returns the source's watermark for a cache.
+    mutating func raise(_ bucket: BucketIndex, to watermark: (_ cache: UInt16) -> Stamp) {
         if slots.isEmpty { return }
         for (index, transfer) in (slots[bucket.slot] ?? []).enumerated() {
-            slots[bucket.slot]?[index].raise(bucket, to: floor(transfer.cache))
+            slots[bucket.slot]?[index].raise(bucket, to: watermark(transfer.cache))
         }
     }
 

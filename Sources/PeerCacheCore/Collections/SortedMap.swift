@@ -59,10 +59,10 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
     }
 
     @inlinable package mutating func removeAll(where shouldRemove: (Key, Value) -> Bool) {
-        let kept = keyStorage.indices.filter { !shouldRemove(keyStorage[$0], valueStorage[$0]) }
-        guard kept.count < keyStorage.count else { return }
-        keyStorage = kept.map { keyStorage[$0] }
-        valueStorage = kept.map { valueStorage[$0] }
+        let retained = keyStorage.indices.filter { !shouldRemove(keyStorage[$0], valueStorage[$0]) }
+        guard retained.count < keyStorage.count else { return }
+        keyStorage = retained.map { keyStorage[$0] }
+        valueStorage = retained.map { valueStorage[$0] }
     }
 
     /// Returns the index of the first key that is not less than `key`.

@@ -94,7 +94,7 @@ package struct ClusterTime: Sendable {
     ///   - delay: The longest time that the hello may have been in transit, in milliseconds.
     ///   - wall: Returns this machine's wall-clock time, in milliseconds since 1970.
     package mutating func handleHello(
-        _ peer: PeerID, _ reading: UInt64, weight theirWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
+        _ peer: PeerID, _ reading: UInt64, weight remoteWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
     ) -> HandshakeResult {
         let local = milliseconds(at: now), remote = HybridLogicalClock.milliseconds(of: reading), own = weight(members: members, at: now)
         let isAhead = Self.isApart(remote, above: local), isBehind = Self.isApart(local, above: remote &+ delay)
@@ -108,12 +108,12 @@ package struct ClusterTime: Sendable {
         }
         if own == 0 {
             // Between two newcomers, the one that is behind yields, because moving forwards loses nothing.
-            if theirWeight > 0 || isAhead { return adoptTime(to: remote, at: now) }
-        } else if hasPersistentDisagreement(peer, at: now), theirWeight > own || theirWeight == own && wallAgrees() {
+            if remoteWeight > 0 || isAhead { return adoptTime(to: remote, at: now) }
+        } else if hasPersistentDisagreement(peer, at: now), remoteWeight > own || remoteWeight == own && wallAgrees() {
             return adoptTime(to: remote, at: now)
         }
         // A newcomer that is behind will move forwards when it reads this peer's hello.
-        return theirWeight == 0 && isBehind ? .accepted : .rejected
+        return remoteWeight == 0 && isBehind ? .accepted : .rejected
     }
 
     /// Adopts the earlier time that this peer has yielded to. The peer must have a new ID and an empty store.

@@ -185,15 +185,15 @@ package struct EverywhereMachine: Sendable {
     /// Returns the effects that are due. Call this periodically, and after every change of state.
     package mutating func step(now: Instant) -> [Effect] {
         guard let members else { return [] }
-        let leader = leader, leads = leader == members.me, nanoseconds = now.nanoseconds
+        let leader = leader, isLeader = leader == members.me, nanoseconds = now.nanoseconds
         // If only this instance cannot reach the leader, it polls the next member in the ranking instead.
-        let fallbackLeader = leads ? nil : ranked.first { others[$0]?.failureCount == 0 }
+        let fallbackLeader = isLeader ? nil : ranked.first { others[$0]?.failureCount == 0 }
         var effects: [Effect] = []
         if searchEnds == nil { searchEnds = nanoseconds &+ Self.searchNanoseconds }
         // An instance without a value asks one member at a time, because each would send the whole value.
         var canSend = latestStamp > .zero || !members.others.contains { others[$0]?.hasRequestInFlight == true }
         // The instance that loaded the value compares with all members, even if it is not the leader.
-        let notifiesAll = leads || reloads > 0 || latestStamp == lastLoadedStamp
+        let notifiesAll = isLeader || reloads > 0 || latestStamp == lastLoadedStamp
         for id in members.others where canSend {
             guard let other = others[id], !other.hasRequestInFlight, !other.isExcluded, nanoseconds >= other.retryAt else { continue }
             let shouldNotify = (notifiesAll || latestStamp == .zero) && other.knownStamp.map { $0 < latestStamp } ?? true
@@ -286,7 +286,7 @@ package struct EverywhereMachine: Sendable {
         guard var other = others[id] else { return }
         other.hasRequestInFlight = false
         other.pollAt = now.nanoseconds &+ Self.pollNanoseconds
-        let retryAt = now.nanoseconds &+ Self.retryNanoseconds, wasOut = other.isExcluded
+        let retryAt = now.nanoseconds &+ Self.retryNanoseconds, wasExcluded = other.isExcluded
         if response != .none { other.failureCount = 0 }
         switch response {
         case .has(let stamp): other.knownStamp = max(stamp, other.knownStamp ?? .zero)
@@ -301,7 +301,7 @@ package struct EverywhereMachine: Sendable {
             (other.failureCount, other.pollAt) = (other.failureCount + 1, .min)
         }
         others[id] = other
-        if other.isExcluded != wasOut { elect() }
+        if other.isExcluded != wasExcluded { elect() }
     }
 
     // MARK: Loading

@@ -24,8 +24,8 @@ package typealias WaiterID = UInt64
 /// A caller joins a running load only if it began after the key last changed. Otherwise a new load starts, and the old one continues for
 /// its existing waiters. The old result cannot be stored, because its lease is below the key's latest known stamp.
 ///
-/// Waiters that have their own loader are preferred for querying the data source. The lease is lent to one of them at a time, and passes to
-/// the next if that waiter leaves. After half of the load timeout, it is also lent to a second waiter.
+/// Waiters that have their own loader are preferred for querying the data source. The lease is granted to one of them at a time, and passes
+/// to the next if that waiter leaves. After half of the load timeout, it is also granted to a second waiter.
 package struct LoadCoalescer: Sendable {
     package enum Input: Sendable {
         /// A read missed. `lease` is a new stamp that is used if a load starts, and `guard` is the key's latest known stamp. If `continuesWithoutWaiters` is
@@ -48,7 +48,7 @@ package struct LoadCoalescer: Sendable {
 
     package enum Effect: Sendable, Equatable {
         case startLoader(LoadKey, lease: Stamp)
-        /// Lend the lease to this waiter, which stops waiting and queries the data source itself.
+        /// Grant the lease to this waiter, which stops waiting and queries the data source itself.
         case lend(WaiterID, lease: Stamp)
         /// None of the remaining waiters can query the data source.
         case noWaiterCanLoad(lease: Stamp)
@@ -103,7 +103,7 @@ package struct LoadCoalescer: Sendable {
         }
     }
 
-    /// The state of a load whose lease is lent to its waiters.
+    /// The state of a load whose lease is granted to its waiters.
     private struct Lending: Sendable {
         /// Whether a loader takes over if no waiter delivers a result.
         let hasLoader: Bool
@@ -146,7 +146,7 @@ package struct LoadCoalescer: Sendable {
         return load.loadingWaiters[load.nextLoadingWaiter...].contains(where: load.waiters.contains)
     }
 
-    /// Returns the lease that is lent to this waiter, or `nil` if no load is waiting for its result.
+    /// Returns the lease that is granted to this waiter, or `nil` if no load is waiting for its result.
     package func lease(of leaseholder: WaiterID) -> Stamp? {
         leases[leaseholder].flatMap { loads[$0]?.lending?.leaseholders.contains(leaseholder) == true ? $0 : nil }
     }
@@ -229,20 +229,20 @@ package struct LoadCoalescer: Sendable {
         leases[waiter] = lease
     }
 
-    /// Lends the lease to the next waiter that can load. Lending ends if there is no such waiter and no leaseholder is left.
+    /// Grants the lease to the next waiter that can load. Granting ends if there is no such waiter and no leaseholder is left.
     private mutating func lend(_ lease: Stamp, _ effects: inout [Effect]) {
         if let waiter = loads[lease]?.takeLoadingWaiter() {
             loads[lease]?.lending?.leaseholders.insert(waiter)
             return effects.append(.lend(waiter, lease: lease))
         }
-        guard let load = loads[lease], let lending = load.lending, lending.leaseholders.isEmpty else { return }
+        guard let load = loads[lease], let grants = load.lending, grants.leaseholders.isEmpty else { return }
         loads[lease]?.lending = nil
         // Without a loader this load cannot succeed, so later callers must start a new one.
-        if !lending.hasLoader, newest[load.key] == lease { newest[load.key] = nil }
+        if !grants.hasLoader, newest[load.key] == lease { newest[load.key] = nil }
         effects.append(.noWaiterCanLoad(lease: lease))
     }
 
-    /// Lends the lease to a second waiter if the first is slow.
+    /// Grants the lease to a second waiter if the first is slow.
     private mutating func lendSecond(_ lease: Stamp, _ now: Instant, _ effects: inout [Effect]) {
         guard let second = loads[lease]?.lending?.secondLeaseAt, second <= now, let waiter = loads[lease]?.takeLoadingWaiter() else {
             return

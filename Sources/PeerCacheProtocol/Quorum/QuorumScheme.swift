@@ -54,8 +54,8 @@ package struct VoterList: Hashable, Sendable {
     /// The clock reading of the reporter's last vote on any slot under each placement in `voted`. Zero means unknown.
     package var votedAt: [UInt64]
     /// The clock reading that dates this list. A vote with a later reading was cast after this list. It is the maximum, over all reporters,
-    /// of when they adopted a placement with these voters, when they last voted there, and the earlier votes that its potential voters told
-    /// them about. Zero means that some reporter did not send it.
+    /// of when they adopted a placement with these voters, when they last voted there, and the earlier votes that its potential voters
+    /// reported. Zero means that some reporter did not send it.
     package var since: UInt64
     /// The placements under which a peer voted after sealing enough of these voters. The list is closed once enough peers vote there.
     package var closers: [UInt64]

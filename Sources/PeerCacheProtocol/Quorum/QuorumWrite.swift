@@ -75,9 +75,9 @@ package struct QuorumWrite: Sendable {
                 isWritten = true
                 return .write(stamp)
             }
-            let ackCount = acks.count { $0 == .acknowledged }, forgotten = acks.count { $0 == .forgotten }
+            let ackCount = acks.count { $0 == .acknowledged }, unstorable = acks.count { $0 == .forgotten }
             if ackCount >= scheme.ackedBy { return .done(stamp) }
-            if acks.count - forgotten < scheme.ackedBy { return .forgotten(stamp) }
+            if acks.count - unstorable < scheme.ackedBy { return .forgotten(stamp) }
             return ackCount + acks.count { $0 == .none } < scheme.ackedBy ? .noQuorum : .wait
         }
         let responseCount = voters.count { $0 == .answered }

@@ -30,37 +30,37 @@ extension VoterMachine {
     }
 
     private func summary(of list: VoterList, _ slot: Slot) -> ListSummary {
-        var standings = ListSummary()
+        var summary = ListSummary()
         for peer in list.voters {
-            let own: VoterList?, forgottenAt: UInt64
+            let own: VoterList?, discardedAt: UInt64
             if peer == me {
-                (own, forgottenAt) = (list, self.discardedAt[slot.index])
+                (own, discardedAt) = (list, self.discardedAt[slot.index])
             } else {
                 guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
                 own = peerState.named(list, slot)
-                forgottenAt = peerState.discardedAt(slot)
+                discardedAt = peerState.discardedAt(slot)
             }
-            guard forgottenAt <= own?.adoptedAt ?? 0 else {
+            guard discardedAt <= own?.adoptedAt ?? 0 else {
                 // A peer drops the list when it discards the slot. If it still reports the list, then it discarded the slot earlier, and
                 // the reported time was rounded up (``SlotsSince``).
-                if own?.adoptedAt ?? 0 == 0 { standings.forgot += 1 }
+                if own?.adoptedAt ?? 0 == 0 { summary.forgot += 1 }
                 continue
             }
-            standings.left.append(peer)
+            summary.left.append(peer)
             guard let own, !own.voted.isEmpty else {
-                standings.idle += 1
+                summary.idle += 1
                 continue
             }
             let isTimed = own.votedAt.count == own.voted.count
             for (vote, placement) in own.voted.enumerated() {
-                let position = standings.voted.firstIndex { $0.placement == placement } ?? standings.voted.count
-                if position == standings.voted.count { standings.voted.append(Voted(placement: placement)) }
-                standings.voted[position].voters.append(peer)
+                let position = summary.voted.firstIndex { $0.placement == placement } ?? summary.voted.count
+                if position == summary.voted.count { summary.voted.append(Voted(placement: placement)) }
+                summary.voted[position].voters.append(peer)
                 guard isTimed, own.votedAt[vote] > 0 else { continue }
-                standings.voted[position].timed.append((peer, own.votedAt[vote], vote == own.voted.count - 1))
+                summary.voted[position].timed.append((peer, own.votedAt[vote], vote == own.voted.count - 1))
             }
         }
-        return standings
+        return summary
     }
 
     /// Decides whether enough voters have left each earlier list, and which peers to fetch the slot from.
@@ -83,10 +83,10 @@ extension VoterMachine {
 
     private func decide(_ slot: Slot, byEarlierVotes: Bool) -> Decision {
         let open = lists[slot.index].lists
-        let standings = open.map { self.summary(of: $0, slot) }
+        let summaries = open.map { self.summary(of: $0, slot) }
         var closed: [UInt64] = [], latest: UInt64 = 0, witnesses: [PeerID] = []
-        for (list, standings) in zip(open, standings) {
-            for voted in standings.voted where voted.voters.count >= quorum(list) {
+        for (list, summary) in zip(open, summaries) {
+            for voted in summary.voted where voted.voters.count >= quorum(list) {
                 closed.append(voted.placement)
                 let timed = voted.timed.filter { byEarlierVotes || $0.isLast }
                 guard timed.count >= quorum(list), let at = timed.map(\.at).min(), at > latest else { continue }
@@ -95,14 +95,14 @@ extension VoterMachine {
         }
         let mayKeep = scheme.sealQuorum(of: voters(slot).count)
         var (from, isAll, isOpen) = ([PeerID](), true, false)
-        for (list, standings) in zip(open, standings) {
+        for (list, summary) in zip(open, summaries) {
             let quorum = quorum(list)
-            if standings.idle >= quorum || (list.since != 0 && list.since < latest) { continue }
+            if summary.idle >= quorum || (list.since != 0 && list.since < latest) { continue }
             if !list.closers.isEmpty, list.closers.allSatisfy({ closed.contains($0) }) { continue }
-            guard standings.left.count + standings.forgot >= quorum else { return .wait }
+            guard summary.left.count + summary.forgot >= quorum else { return .wait }
             isOpen = true
-            let settled = standings.voted.lazy.map(\.voters).filter { $0.count >= quorum }
-            for peers in settled.isEmpty ? [standings.left] : Array(settled) {
+            let settled = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
+            for peers in settled.isEmpty ? [summary.left] : Array(settled) {
                 // This peer is one of the Q, so its data suffices. That is unsafe if the new list has a smaller Q, because a successor
                 // might then consult too few of its voters.
                 if peers.contains(me), scheme.sealQuorum(of: list.voters.count) <= mayKeep {

@@ -7,7 +7,7 @@ extension VoterMachine {
     /// Repeats the seals for slots whose known lists have changed. Responses to the earlier seals no longer count.
     mutating func listsChanged(_ slots: SlotSet) {
         if slots.isEmpty { return }
-        responses.updateAll { _, told in told.sealed.subtract(slots) }
+        responses.updateAll { _, peerState in peerState.sealed.subtract(slots) }
         for id in calls.keys {  // The order does not matter, because each entry is updated independently.
             guard case .seal(let peer, let requested) = calls[id] else { continue }
             calls[id] = .seal(peer, requested.subtracting(slots))
@@ -76,8 +76,8 @@ extension VoterMachine {
             retryAt[peer] = now + configuration.retryAfter
             return
         }
-        let founded = response.voting.subtracting(response.founding).union(response.founded)
-        self.previouslyVotedSlots.formUnion(founded.intersection(slots))
+        let voted = response.voting.subtracting(response.founding).union(response.founded)
+        self.previouslyVotedSlots.formUnion(voted.intersection(slots))
         note(response, of: peer, about: slots)
         for slot in slots.slots where assignedSlots.contains(slot) && !voting.contains(slot) { evaluate(slot, &effects) }
     }

@@ -78,11 +78,11 @@ package struct VoterMachine: Sendable {
         /// The latest ``SealResponse/since``.
         var since: UInt64 = 0
         /// The times at which the peer discarded slots, from its latest response about each slot.
-        var times: [(slots: SlotSet, forgotten: [SlotsSince])] = []
+        var times: [(slots: SlotSet, discardTimes: [SlotsSince])] = []
         /// The lists that the peer was in. They are indexed by ``VoterList/votersSum`` because there may be hundreds, and never iterated.
         private var named: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
 
-        func discardedAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.forgotten[slot] ?? 0 }
+        func discardedAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.discardTimes[slot] ?? 0 }
 
         mutating func note(_ discardTimes: [SlotsSince], of slots: SlotSet) {
             for position in times.indices { times[position].slots.subtract(slots) }

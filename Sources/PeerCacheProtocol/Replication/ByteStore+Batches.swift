@@ -28,14 +28,14 @@ package struct BatchContext {
     }
 
     func accepts(_ bucket: PayloadDecoder.Bucket) -> Bool {
-        accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.floor) }
+        accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.stamp) }
     }
 
     /// Returns the separate watermarks of caches that the source is still fetching. Voters use the shared one, which can only be too high.
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !dropsUnknown else { return [:] }
         return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
-            if let cache = caches[found.cache] { cacheWatermarks[cache] = found.floor }
+            if let cache = caches[found.cache] { cacheWatermarks[cache] = found.stamp }
         }
     }
 
@@ -172,7 +172,7 @@ extension ByteStore {
             let slot = Slot(containing: bucket.index)
             guard slots.contains(slot.index), context.accepts(bucket) else { return result.refused += 1 }
             let cacheWatermarks = context.watermarks(bucket, known),
-                floor = { (cache: CacheIndex) in
+                sourceWatermark = { (cache: CacheIndex) in
                     context.isSourceAuthoritative(cache, slot) ? cacheWatermarks[cache] ?? bucket.watermark : .zero
                 }
             var sourceKeys: Set<OwnedKey> = []
@@ -181,14 +181,14 @@ extension ByteStore {
                 if isPossiblyStale { sourceKeys.insert(OwnedKey(cache: id.cache, bytes: Array(entry.key))) }
                 merge(entry, id, context, &result)
             }
-            if isPossiblyStale { dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: floor) }
+            if isPossiblyStale { dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark) }
             let unknown = context.unknown(bucket, known)
             if unknown > .zero { raiseWatermark(of: bucket.index, to: unknown) { _ in .zero } }
             if result.deferred.count > deferredBefore {
                 result.watermarks.append(
-                    TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: floor))
+                    TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: sourceWatermark))
             } else {
-                raiseWatermark(of: bucket.index, to: bucket.watermark, cacheWatermark: floor)
+                raiseWatermark(of: bucket.index, to: bucket.watermark, cacheWatermark: sourceWatermark)
             }
         }
         return result
@@ -210,8 +210,8 @@ extension ByteStore {
     ) -> [BucketIndex] {
         others.compactMap { other in
             let slot = Slot(containing: other.index)
-            guard isComplete(slot), let mine = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) }) else { return nil }
-            return mine.differs(from: other) ? other.index : nil
+            guard isComplete(slot), let local = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) }) else { return nil }
+            return local.differs(from: other) ? other.index : nil
         }
     }
 

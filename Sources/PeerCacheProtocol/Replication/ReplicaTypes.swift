@@ -98,7 +98,7 @@ extension ReplicaMachine {
 }
 
 extension ByteStore {
-    /// Carries out a ``ReplicaMachine/StoreChange``. After `forget`, the driver also frees the slot unless a strict cache still uses it.
+    /// Carries out a ``ReplicaMachine/StoreChange``. After `discard`, the driver also frees the slot unless a strict cache still uses it.
     package func apply(_ change: ReplicaMachine.StoreChange, to slot: Slot, caches: [(index: CacheIndex, copies: Int)]) {
         func affects(_ cache: CacheIndex, rank: Int = .max) -> Bool { caches.contains { $0.index == cache && $0.copies <= rank } }
         switch change {

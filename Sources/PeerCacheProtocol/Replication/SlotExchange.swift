@@ -44,8 +44,8 @@ package struct SlotExchange {
     // MARK: Reports
 
     /// The stamp of each cache's latest `removeAll`. Reports and seals carry these, because the requester may have missed one.
-    package var clearedCaches: [(cache: [UInt8], floor: Stamp)] {
-        caches.map { (cache: $0.name, floor: store.clearWatermark($0.index)) }.filter { $0.floor > .zero }
+    package var clearedCaches: [(cache: [UInt8], stamp: Stamp)] {
+        caches.map { (cache: $0.name, stamp: store.clearWatermark($0.index)) }.filter { $0.stamp > .zero }
     }
 
     package func encode(_ response: ReportResponse) -> [UInt8] {

@@ -11,8 +11,8 @@ package enum PayloadDecoder {
         package var watermark: Stamp
         package var entries: [WireEntry]
         /// The separate watermarks of caches that the source is still fetching. Caches are identified by index, as in an entry.
-        package var cacheWatermarks: [(cache: Int, floor: Stamp)] = []
-        /// Upper limits on ``floor`` for some caches, by name. They are the same for all buckets of a batch.
+        package var cacheWatermarks: [(cache: Int, stamp: Stamp)] = []
+        /// Upper limits on ``watermark`` for some caches, by name. They are the same for all buckets of a batch.
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 
@@ -40,10 +40,10 @@ package enum PayloadDecoder {
             func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry { try entry(raw, caches: names.count) }
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
-                let floor = Stamp(clock: raw.floor_clock, origin: raw.floor_origin)
+                let watermark = Stamp(clock: raw.floor_clock, origin: raw.floor_origin)
                 let entries = try WireDecoder.elements(raw.entries, raw.n_entries).map(decode)
-                let gathered = try WireDecoder.elements(raw.gathered, raw.n_gathered).map(decode).map { ($0.cache, $0.stamp) }
-                body(Bucket(index: index, watermark: floor, entries: entries, cacheWatermarks: gathered, watermarks: watermarks), names)
+                let perCache = try WireDecoder.elements(raw.gathered, raw.n_gathered).map(decode).map { ($0.cache, $0.stamp) }
+                body(Bucket(index: index, watermark: watermark, entries: entries, cacheWatermarks: perCache, watermarks: watermarks), names)
             }
             guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }
             return (Int(message.slots), Int(message.next))
@@ -76,7 +76,7 @@ package enum PayloadDecoder {
         try unpack(bytes, peercache__claim__init) { message throws(WireError) in (try slots(message.slots), message.missed != 0) }
     }
 
-    /// Decodes a report response. It calls `floor` for each cache that was cleared, and `tags` with the sender's tag removals.
+    /// Decodes a report response. It calls `clearWatermark` for each cache that was cleared, and `tags` with the sender's tag removals.
     package static func reportResponse(
         _ bytes: UnsafeRawBufferPointer, clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void,
         tags: ([LegacyTagRemoval]) -> Void = { _ in }
@@ -84,11 +84,11 @@ package enum PayloadDecoder {
         try unpack(bytes, peercache__claim_answer__init) { message throws(WireError) in
             try floors(message.floors, message.n_floors, clearWatermark)
             tags(try tagRemovals(message.tag_removals))
-            var answer = ReportResponse(
+            var response = ReportResponse(
                 complete: try slots(message.complete), partial: try slots(message.partial), owned: try times(message.owned, message.n_owned)
             )
-            if message.report.len > 0 { answer.report = try SlotReport(UnsafeRawBufferPointer(message.report)) }
-            return answer
+            if message.report.len > 0 { response.report = try SlotReport(UnsafeRawBufferPointer(message.report)) }
+            return response
         }
     }
 

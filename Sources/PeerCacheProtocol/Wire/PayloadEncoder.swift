@@ -21,7 +21,7 @@ package enum PayloadEncoder {
     }
 
     package static func reportResponse(
-        _ response: ReportResponse, clearWatermarks: [(cache: [UInt8], floor: Stamp)], tags: [LegacyTagRemoval] = []
+        _ response: ReportResponse, clearWatermarks: [(cache: [UInt8], stamp: Stamp)], tags: [LegacyTagRemoval] = []
     ) -> [UInt8] {
         packed(peercache__claim_answer__init) { message, arena in
             message.complete = arena.data(response.complete.bytes)
@@ -51,7 +51,7 @@ package enum PayloadEncoder {
         }
     }
 
-    static func cacheWatermarks(_ watermarks: [(cache: [UInt8], floor: Stamp)], _ arena: BumpArena) -> [Peercache__CacheFloor] {
+    static func cacheWatermarks(_ watermarks: [(cache: [UInt8], stamp: Stamp)], _ arena: BumpArena) -> [Peercache__CacheFloor] {
         watermarks.map { cache, watermark in
             var message = empty(peercache__cache_floor__init)
             (message.cache, message.clock, message.origin) = (arena.data(cache), watermark.clock, watermark.origin)

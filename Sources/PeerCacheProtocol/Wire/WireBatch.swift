@@ -106,19 +106,19 @@ package struct BatchBuilder: ~Copyable {
     /// Ends the current bucket. It is omitted if it has neither entries nor an eviction watermark.
     /// - Parameter gathered: The separate watermarks of caches that this peer is still fetching.
     package mutating func end(
-        _ bucket: BucketIndex, watermark: Stamp, cacheWatermarks: [(cache: CacheIndex, floor: Stamp)] = [],
+        _ bucket: BucketIndex, watermark: Stamp, cacheWatermarks: [(cache: CacheIndex, stamp: Stamp)] = [],
         name: (CacheIndex) -> [UInt8] = { _ in [] }
     ) {
         guard !entries.isEmpty || watermark > .zero else { return }
         hasWatermarks = hasWatermarks || watermark > .zero
-        let floors = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
+        let perCache = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
         var message = empty(peercache__bucket__init)
         message.index = UInt32(bucket.index)
         (message.floor_clock, message.floor_origin) = (watermark.clock, watermark.origin)
         (message.n_entries, message.entries) = arena.messages(entries)
-        (message.n_gathered, message.gathered) = arena.messages(floors)
+        (message.n_gathered, message.gathered) = arena.messages(perCache)
         WireEncoder.pack(&message, field: 2) { bytes.append($0, $1) }
-        entryCount += entries.count + floors.count
+        entryCount += entries.count + perCache.count
         entries.removeAll(keepingCapacity: true)
         entryBytes = 0
         arena.reset(cap: .max)
@@ -129,7 +129,7 @@ package struct BatchBuilder: ~Copyable {
     ///   - slots: The number of finished slots.
     ///   - next: The bucket at which the first unfinished slot continues.
     ///   - watermarks: The caches' own watermarks, which limit those of the buckets.
-    package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], floor: Stamp)] = []) -> [UInt8] {
+    package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PayloadEncoder.packed(peercache__page__init) { [names] page, arena in
             (page.slots, page.next) = (UInt32(slots), UInt32(next))

@@ -15,7 +15,7 @@ extension PayloadEncoder {
     }
 
     package static func sealAnswer(
-        _ response: SealResponse, clearWatermarks: [(cache: [UInt8], floor: Stamp)], tags: [LegacyTagRemoval] = []
+        _ response: SealResponse, clearWatermarks: [(cache: [UInt8], stamp: Stamp)], tags: [LegacyTagRemoval] = []
     ) -> [UInt8] {
         packed(peercache__seal_answer__init) { message, arena in
             (message.voting, message.empty) = (arena.data(response.voting.bytes), arena.data(response.empty.bytes))
