@@ -6,12 +6,12 @@ extension ByteCache {
     /// Calls `body` with a key's value and returns true. Returns false if there is no value, and nil if the caller must use ``get(_:)``.
     /// - Parameter body: Receives the value. It may run under the store's lock, so it must not use the cache.
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
-        guard let core = synchronousCache(key), !core.updateQueue.blocksRead(of: key) else { return nil }
-        let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
-        let outcome = core.owner.read(key.hash, core.cluster.routing) {
+        guard let untyped = synchronousCache(key), !untyped.updateQueue.blocksRead(of: key) else { return nil }
+        let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
+        let outcome = untyped.owner.read(key.hash, untyped.cluster.routing) {
             var isComplete = false
             let isCached = key.withView { key in
-                core.visitStored(key, upTo: WireLimits.chunkBytes) { info, value in
+                untyped.visitStored(key, upTo: WireLimits.chunkBytes) { info, value in
                     isComplete = value.byteCount == info.valueBytes
                     if isComplete { value.withUnsafeBytes { body($0) } }
                 }
@@ -24,25 +24,25 @@ extension ByteCache {
         case .absent: isCached = false
         case .found(false), .needsLoad, .takingOver, .refused: return nil
         }
-        core.count(key, isCached ? .own : .absent)
-        core.metrics.operations.record(.get, since: began)
+        untyped.count(key, isCached ? .own : .absent)
+        untyped.metrics.operations.record(.get, since: start)
         return isCached
     }
 
     /// Stores a value. Returns false if nothing was changed and the caller must use ``set(_:_:ttl:)``.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
-        guard let core = synchronousCache(key), core.backingStore == nil, value.readableBytes <= core.cluster.valueBytesMax else {
+        guard let untyped = synchronousCache(key), untyped.backingStore == nil, value.readableBytes <= untyped.cluster.valueBytesMax else {
             return false
         }
-        let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
-        guard core.owner.otherReplicas(key.hash).isEmpty else { return false }
+        let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
+        guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
         // If another peer has just become a replica, the value is still replicated to it, but this call does not wait for that.
-        switch core.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: effectiveTTL(ttl), isFill: false)), to: key).step {
+        switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: effectiveTTL(ttl), isFill: false)), to: key).step {
         case .replicate, .superseded: break
         default: return false
         }
-        core.counters.add(.sets)
-        core.metrics.operations.record(.set, since: began)
+        untyped.counters.add(.sets)
+        untyped.metrics.operations.record(.set, since: start)
         return true
     }
 
@@ -50,14 +50,14 @@ extension ByteCache {
 
     /// Updates a key atomically. Returns nil if nothing was changed and the caller must use ``change(_:_:)``.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
-        guard let core = synchronousCache(key), core.backingStore == nil else { return nil }
-        let began = ClusterClock.monotonicNanoseconds, key = core.key(key), owner = core.owner
+        guard let untyped = synchronousCache(key), untyped.backingStore == nil else { return nil }
+        let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key), owner = untyped.owner
         // Other threads can win the race repeatedly, so retries are limited. Updates that are already queued for the key have priority.
-        for _ in 0..<8 where core.updateQueue.isFree(key.bytes) {
-            let guardStamp = core.guardStamp(key)
+        for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
+            let knownStamp = untyped.guardStamp(key)
             // The key's slot must have been transferred to this peer completely.
-            guard core.replicator.isServing(key.hash), owner.otherReplicas(key.hash).isEmpty else { return nil }
-            let found = core.storedValue(key)
+            guard untyped.replicator.isServing(key.hash), owner.otherReplicas(key.hash).isEmpty else { return nil }
+            let found = untyped.storedValue(key)
             // Running `decide` on a large value would block the event loop.
             if let found, found.bytes.readableBytes > Self.synchronousValueBytesMax { return nil }
             let (change, result) = decide(found.map(Entry.init)), content: Content
@@ -67,12 +67,12 @@ extension ByteCache {
             case .store(let value, let ttl, let tags): content = .value(value, ttl: effectiveTTL(ttl), isFill: false, tags: tags)
             case .replace(let value): content = .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
             }
-            if case .value(let value, _, _, _) = content, value.readableBytes > core.cluster.valueBytesMax { return nil }
-            let current = VersionedValue(found: found, latestKnownStamp: found?.stamp ?? guardStamp)
+            if case .value(let value, _, _, _) = content, value.readableBytes > untyped.cluster.valueBytesMax { return nil }
+            let current = VersionedValue(found: found, latestKnownStamp: found?.stamp ?? knownStamp)
             switch owner.writeNow(KeyOwner.Write(content: content, versionedValue: current), to: key).step {
             case .replicate, .superseded:
-                if case .remove = change { core.counters.add(.removes) } else { core.counters.add(.sets) }
-                core.metrics.operations.record(.set, since: began)
+                if case .remove = change { untyped.counters.add(.removes) } else { untyped.counters.add(.sets) }
+                untyped.metrics.operations.record(.set, since: start)
                 return result
             case .conflict: continue
             case .refuse, .tooLate: return nil
@@ -83,10 +83,10 @@ extension ByteCache {
 
     /// Returns the cache, or nil if the fast path does not apply, as with a stopped peer, an oversized key, or a strict or versioned cache.
     private func synchronousCache(_ key: [UInt8]) -> UntypedCache? {
-        let core = cache
-        guard core.failure == nil, core.votes == nil, !core.types.isVersioned, core.cluster.life.isRunning, core.pendingRemovals.isIdle,
-            key.count <= WireLimits.keyBytesMax
+        let untyped = cache
+        guard untyped.failure == nil, untyped.votes == nil, !untyped.types.isVersioned, untyped.cluster.life.isRunning,
+            untyped.pendingRemovals.isIdle, key.count <= WireLimits.keyBytesMax
         else { return nil }
-        return core
+        return untyped
     }
 }

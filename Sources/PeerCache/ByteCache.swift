@@ -67,23 +67,23 @@ package struct ByteCache: Sendable {
 
     /// Returns the value of a key, and loads it if the key's owner has a loader.
     package func get(_ key: [UInt8]) async throws -> Entry? {
-        try await measured(.get) { core in
-            let deadline = try await core.prepare(key)
-            if core.updateQueue.hasLocks { await core.updateQueue.waitToRead(key) }
-            return try await Deadline.limit(to: hasLoader ? .max : deadline) { try await core.read(core.key(key)) }.map(Entry.init)
+        try await measured(.get) { untyped in
+            let deadline = try await untyped.prepare(key)
+            if untyped.updateQueue.hasLocks { await untyped.updateQueue.waitToRead(key) }
+            return try await Deadline.limit(to: hasLoader ? .max : deadline) { try await untyped.read(untyped.key(key)) }.map(Entry.init)
         }
     }
 
     /// Returns the values in the order of `keys`, with nil for a miss. Sends one request per owner and 1,024 keys.
     package func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
-        try await measured(.getMany) { core in
-            let deadline = core.readDeadline(keyCount: keys.count)
-            for key in keys { try await core.prepare(key) }
-            if core.updateQueue.hasLocks { for key in keys { await core.updateQueue.waitToRead(key) } }
-            var list = KeyList(count: keys.count, core.secret)
+        try await measured(.getMany) { untyped in
+            let deadline = untyped.readDeadline(keyCount: keys.count)
+            for key in keys { try await untyped.prepare(key) }
+            if untyped.updateQueue.hasLocks { for key in keys { await untyped.updateQueue.waitToRead(key) } }
+            var list = KeyList(count: keys.count, untyped.secret)
             let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             var values = [ByteBuffer?](repeating: nil, count: list.count), unresolved: [Int] = []
-            let answers = try await Deadline.limit(to: deadline) { try await core.readMany(list) }
+            let answers = try await Deadline.limit(to: deadline) { try await untyped.readMany(list) }
             for (position, answer) in answers.enumerated() {
                 switch answer {
                 case .bytes(let bytes): values[position] = bytes
@@ -93,9 +93,9 @@ package struct ByteCache: Sendable {
                 }
             }
             if !unresolved.isEmpty {
-                let unresolvedKeys = unresolved.map { core.key(Array(list.bytes[list[$0]])) }
+                let unresolvedKeys = unresolved.map { untyped.key(Array(list.bytes[list[$0]])) }
                 let results = try await Deadline.limit(to: deadline) {
-                    try await core.loadMany(count: unresolvedKeys.count) { try await core.read(unresolvedKeys[$0]) }
+                    try await untyped.loadMany(count: unresolvedKeys.count) { try await untyped.read(unresolvedKeys[$0]) }
                 }
                 for (index, found) in results { values[unresolved[index]] = found?.bytes }
             }
@@ -105,10 +105,10 @@ package struct ByteCache: Sendable {
 
     /// Returns a page of keys and the next cursor, which is nil after the last page. See ``Cache/keys(from:)``.
     package func keys(from cursor: Int = 0) async throws -> (keys: [[UInt8]], next: Int?) {
-        let core = cache
+        let untyped = cache
         do {
-            return try await Deadline.limit(to: core.prepare()) { try await core.keys(from: cursor) }
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            return try await Deadline.limit(to: untyped.prepare()) { try await untyped.keys(from: cursor) }
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Returns whether any member runs a version that stores secret keys unhashed. Waits until this peer has joined the cluster.
@@ -125,24 +125,24 @@ package struct ByteCache: Sendable {
 
     /// Stores a value. If `ttl` is nil, the handle's default applies.
     package func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty) async throws {
-        try await measured(.set) { core in
-            let deadline = try await core.prepare(key)
+        try await measured(.set) { untyped in
+            let deadline = try await untyped.prepare(key)
             _ = try await Deadline.limit(to: deadline) {
-                try await core.set(value, ttl: effectiveTTL(ttl), tags: tags, under: core.key(key))
+                try await untyped.set(value, ttl: effectiveTTL(ttl), tags: tags, under: untyped.key(key))
             }
         }
     }
 
     /// Stores several values with one request per owner. If a key occurs more than once, its last value wins.
     package func setMany(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async throws {
-        try await measured(.set) { core in
+        try await measured(.set) { untyped in
             let start = ClusterClock.monotonicNanoseconds
             var seen: Set<[UInt8]> = [], pairs: [UntypedCache.Pair] = []
             for (key, value) in values.reversed() where seen.insert(key).inserted {
-                try await core.prepare(key)
-                pairs.append(UntypedCache.Pair(key: core.key(key), value: value))
+                try await untyped.prepare(key)
+                pairs.append(UntypedCache.Pair(key: untyped.key(key), value: value))
             }
-            try await core.writeMany(pairs, ttl: effectiveTTL(ttl), since: start)
+            try await untyped.writeMany(pairs, ttl: effectiveTTL(ttl), since: start)
         }
     }
 
@@ -150,11 +150,11 @@ package struct ByteCache: Sendable {
     /// - Returns: The error for each value, in order, or nil if the value was stored.
     package func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
         do {
-            return try await measured(.set) { core in
+            return try await measured(.set) { untyped in
                 let start = ClusterClock.monotonicNanoseconds
-                for (key, _) in values { try await core.prepare(key) }
-                let pairs = values.map { UntypedCache.Pair(key: core.key($0.key), value: $0.value) }
-                return await core.writeEach(pairs, ttl: effectiveTTL(ttl), since: start).map { $0.map(PeerCacheError.converting) }
+                for (key, _) in values { try await untyped.prepare(key) }
+                let pairs = values.map { UntypedCache.Pair(key: untyped.key($0.key), value: $0.value) }
+                return await untyped.writeEach(pairs, ttl: effectiveTTL(ttl), since: start).map { $0.map(PeerCacheError.converting) }
             }
         } catch { return values.map { _ in error } }
     }
@@ -162,10 +162,10 @@ package struct ByteCache: Sendable {
     /// Updates a key atomically at its owner, without loading it. Strict caches do not support this.
     /// - Parameter decide: Maps the cached value to a change and a result. It runs again if another write intervenes.
     package func change<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) throws -> (Change, R)) async throws -> R {
-        let core = cache
-        try rejectIfVersioned(of: core)
+        let untyped = cache
+        try rejectIfVersioned(of: untyped)
         return try await PeerCacheError.converting {
-            try await core.change(key) { found in
+            try await untyped.change(key) { found in
                 let (change, result) = try decide(found.map(Entry.init))
                 return (change.resolved(exists: found != nil, defaultTTL: defaultTTL), result)
             }
@@ -173,32 +173,32 @@ package struct ByteCache: Sendable {
     }
 
     package func remove(_ key: [UInt8]) async throws {
-        try await measured(.remove) { core in
-            _ = try await Deadline.limit(to: core.prepare(key)) { try await core.remove(core.key(key)) }
+        try await measured(.remove) { untyped in
+            _ = try await Deadline.limit(to: untyped.prepare(key)) { try await untyped.remove(untyped.key(key)) }
         }
     }
 
     /// Empties the cache on all peers.
     package func removeAll() async throws {
-        let core = cache
+        let untyped = cache
         do {
-            let limit = try await core.prepare()
-            try await core.removeAll(until: min(limit, core.cluster.removalDeadline))
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            let limit = try await untyped.prepare()
+            try await untyped.removeAll(until: min(limit, untyped.cluster.removalDeadline))
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     private func measured<R>(_ operation: CacheMetrics.Operation, _ body: (UntypedCache) async throws -> R) async throws -> R {
-        let core = cache, began = ClusterClock.monotonicNanoseconds
-        defer { core.metrics.operations.record(operation, since: began) }
+        let untyped = cache, start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(operation, since: start) }
         do {
-            try rejectIfVersioned(of: core)
-            return try await body(core)
-        } catch { throw PeerCacheError.reporting(error, in: core) }
+            try rejectIfVersioned(of: untyped)
+            return try await body(untyped)
+        } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    func rejectIfVersioned(of core: UntypedCache) throws {
-        guard core.types.isVersioned else { return }
-        throw PeerCacheError(.incompatibleCache, "Cache \"\(core.name)\" uses source versions, so it cannot be accessed as plain bytes.")
+    func rejectIfVersioned(of untyped: UntypedCache) throws {
+        guard untyped.types.isVersioned else { return }
+        throw PeerCacheError(.incompatibleCache, "Cache \"\(untyped.name)\" uses source versions, so it cannot be accessed as plain bytes.")
     }
 }
 

@@ -26,8 +26,8 @@ extension Cache {
 
     @usableFromInline
     func findOrLoad(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.get, since: began) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.get, since: start) }
         do { return try await find(bytes, load) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 

@@ -29,8 +29,8 @@ extension Cache {
             }
         }
         if requested.isEmpty { return values }
-        let began = Self.clock
-        defer { recordGetManyDuration(since: began) }
+        let start = Self.clock
+        defer { recordGetManyDuration(since: start) }
         values.reserveCapacity(values.count + requested.count)
         let (answers, deadline) = try await findMany(list)
         var unresolved: [Key] = [], absent: [Key] = []
@@ -62,7 +62,7 @@ extension Cache {
 
     /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
-    func recordGetManyDuration(since began: Int64) { untyped.metrics.operations.record(.getMany, since: began) }
+    func recordGetManyDuration(since start: Int64) { untyped.metrics.operations.record(.getMany, since: start) }
 
     /// Reads the keys in bulk, and returns the result for each key and the deadline of the call.
     @usableFromInline
@@ -118,27 +118,27 @@ extension Cache {
     ///
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.set, since: began) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.set, since: start) }
         do {
             var pairs: [UntypedCache.Pair] = []
             for (key, value) in values {
                 let bytes = try await prepare(key), encoded = try encode(value)
                 pairs.append(UntypedCache.Pair(key: untyped.key(bytes), value: encoded))
             }
-            try await untyped.writeMany(pairs, ttl: ttl ?? untyped.options.ttl, jitter: ttl == nil ? untyped.jitter : .none, since: began)
+            try await untyped.writeMany(pairs, ttl: ttl ?? untyped.options.ttl, jitter: ttl == nil ? untyped.jitter : .none, since: start)
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Removes several keys like ``remove(_:)``. It batches requests and reports errors like ``setMany(_:ttl:)``.
     public func removeMany(_ keys: some Sequence<Key>) async throws {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.remove, since: began) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.remove, since: start) }
         do {
             try checkVersion(nil)
             var pairs: [UntypedCache.Pair] = []
             for key in keys { pairs.append(UntypedCache.Pair(key: untyped.key(try await prepare(key)), value: nil)) }
-            try await untyped.writeMany(pairs, ttl: nil, since: began)
+            try await untyped.writeMany(pairs, ttl: nil, since: start)
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 }

@@ -11,8 +11,8 @@ extension Cache {
     /// - Throws: The errors of ``set(_:_:ttl:)``. Also `.invalidConfiguration` for more than 192 tags, and `.incompatibleCache` for more
     ///   than seven while a member runs a version of PeerCache that cannot store them.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.set, since: began) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.set, since: start) }
         do { try await write(key, value, ttl: ttl, tags: try untyped.tagsToWrite(tags)) } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }

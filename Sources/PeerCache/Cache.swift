@@ -78,8 +78,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   again. In a primary-backup cache, a write can only take effect within the request timeout of being sent, even if the owner is
     ///   suspended and then resumes.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.set, since: began) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.set, since: start) }
         do { try await write(key, value, ttl: ttl) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
@@ -116,8 +116,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     public func remove(_ key: Key, sourceVersion: UInt64) async throws { try await remove(key, version: sourceVersion) }
 
     private func remove(_ key: Key, version: UInt64?) async throws {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.remove, since: began) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.remove, since: start) }
         do {
             try checkVersion(version)
             let bytes = key.keyBytes, deadline = try await untyped.prepare(bytes)
@@ -214,15 +214,15 @@ extension Cache {
 
     @usableFromInline
     func find(_ bytes: [UInt8]) async throws -> Value? {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.get, since: began) }
-        do { return try await findWithoutMetrics(bytes, began: began) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.get, since: start) }
+        do { return try await findWithoutMetrics(bytes, began: start) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     @usableFromInline
     func findIfPresent(_ bytes: [UInt8]) async throws -> Value? {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.get, since: began) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.get, since: start) }
         do {
             let deadline = try await untyped.prepare(bytes), key = untyped.key(bytes)
             return try await Deadline.limit(to: deadline) { try await untyped.readHeld(key) }.flatMap { value(of: $0, key, token: nil) }

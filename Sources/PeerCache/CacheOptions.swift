@@ -147,8 +147,7 @@ public struct CacheOptions: Sendable, Hashable {
             "a strict cache (readFrom + ackedBy > copies) cannot use a tier, which could return stale values; use nil or false")
         try check(effectiveNearFor >= .zero, "nearFor", effectiveNearFor, "use zero (no near cache) or more")
         try check(0...1_000_000_000 ~= nearSampling, "nearSampling", nearSampling, "use 0 (no sampling) or 1...1000000000")
-        try check(
-            loadTimeout >= .milliseconds(1) && loadTimeout <= .seconds(600), "loadTimeout", loadTimeout, "use 1 ms...600 s")
+        try check(loadTimeout >= .milliseconds(1) && loadTimeout <= .seconds(600), "loadTimeout", loadTimeout, "use 1 ms...600 s")
         if let refreshAt { try check(0..<1 ~= refreshAt, "refreshAt", refreshAt, "use a fraction of the TTL, 0..<1, or nil") }
         try check(0..<1 ~= ttlJitter, "ttlJitter", ttlJitter, "use a fraction of the TTL, 0..<1")
         if let softTimeout { try check(softTimeout >= .zero, "softTimeout", softTimeout, "use zero or more, or nil") }

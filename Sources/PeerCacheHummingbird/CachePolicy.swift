@@ -27,7 +27,7 @@ struct CachePolicy: Sendable, Hashable {
 extension CachePolicy {
     /// Derives the policy from a response, or returns nil if the response cannot be shared.
     /// - Parameter options: The cache's options. `ttl` is the default lifetime, and `staleFor` limits both stale windows.
-    init?(_ response: Response, to visit: RequestDirectives, _ options: CacheOptions) {
+    init?(_ response: Response, to requestDirectives: RequestDirectives, _ options: CacheOptions) {
         let fields = response.headers, directives = CacheDirectives(fields)
         let needsExplicitLifetime: Bool
         switch response.status.code {
@@ -48,7 +48,7 @@ extension CachePolicy {
             freshMilliseconds = ttl.wholeMilliseconds
         }
         audience = directives.isPublic ? .everyone : seconds == nil ? .anonymous : .withoutAuthorization
-        guard freshMilliseconds > 0, audience.includes(visit) else { return nil }
+        guard freshMilliseconds > 0, audience.includes(requestDirectives) else { return nil }
         func bounded(_ seconds: Int?) -> UInt64 {
             guard !directives.mustRevalidate else { return 0 }
             return min(seconds.map { UInt64($0) * 1000 } ?? .max, options.staleFor.wholeMilliseconds)
@@ -59,10 +59,10 @@ extension CachePolicy {
 }
 
 extension CachePolicy.Audience {
-    func includes(_ visit: RequestDirectives) -> Bool {
+    func includes(_ directives: RequestDirectives) -> Bool {
         switch self {
-        case .anonymous: !visit.hasAuthorization && !visit.hasCookie
-        case .withoutAuthorization: !visit.hasAuthorization
+        case .anonymous: !directives.hasAuthorization && !directives.hasCookie
+        case .withoutAuthorization: !directives.hasAuthorization
         case .everyone: true
         }
     }

@@ -10,15 +10,15 @@ extension HTTPField.Name {
 
 extension Response {
     /// Returns the response with a `Cache-Status` header that says why the request was forwarded to the handler.
-    func forwarded(_ visit: RequestDirectives, _ reason: MissReason?) -> Response {
+    func forwarded(_ directives: RequestDirectives, _ reason: MissReason?) -> Response {
         let forward =
             switch reason {
-            case _ where visit.requiresRefresh: "request"
+            case _ where directives.requiresRefresh: "request"
             case .neverHeld?: "uri-miss"
             case .expired?: "stale"
             case .evicted?, .removed?, .removedByTag?, .undecodable?, .ownerLost?, nil: "miss"
             }
-        let detail = visit.requiresRefresh ? "" : reason.map { "; detail=\($0.rawValue)" } ?? ""
+        let detail = directives.requiresRefresh ? "" : reason.map { "; detail=\($0.rawValue)" } ?? ""
         return marked("fwd=\(forward)\(detail)")
     }
 

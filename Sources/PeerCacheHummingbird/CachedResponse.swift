@@ -22,8 +22,8 @@ struct Variants: Sendable {
     var names: [HTTPField.Name]
 
     /// Returns the key of the variant for a request, or nil if the key is too long.
-    func key(_ address: String, _ request: Request, _ visit: RequestDirectives) -> String? {
-        var key = "\(address)\n\(String(id, radix: 36)) \(visit.scheme)"
+    func key(_ address: String, _ request: Request, _ directives: RequestDirectives) -> String? {
+        var key = "\(address)\n\(String(id, radix: 36)) \(directives.scheme)"
         for name in names {
             key += "\n"
             // Distinguish an empty header from a missing one.
@@ -40,9 +40,9 @@ extension ValueCodec<CachedResponse> {
     /// The codec for cached responses. Integers are big-endian, strings are length-prefixed, and the body comes last.
     static let cachedResponse = ValueCodec(
         name: "response-1",
-        encode: { kept in
+        encode: { cached in
             var bytes = ByteBuffer()
-            switch kept {
+            switch cached {
             case .uncacheable: bytes.writeInteger(0 as UInt8)
             // Older peers read only the first byte, so they treat this as `.uncacheable`.
             case .tooLarge: bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
@@ -50,13 +50,13 @@ extension ValueCodec<CachedResponse> {
                 bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.names.count))
                 for name in variants.names { try bytes.write(short: name.rawName) }
             case .page(let page):
-                let terms = page.policy
+                let policy = page.policy, staleIfError = policy.staleIfErrorMilliseconds
                 var fields = page.response.headers
                 // The scheme is stored as a `Connection` header because all versions drop that header when they decode a page.
                 fields[.connection] = page.scheme
                 bytes.reserveCapacity(page.body.readableBytes + 1024)
-                bytes.writeMultipleIntegers(2 as UInt8, terms.audience.rawValue, page.generatedAt)
-                bytes.writeMultipleIntegers(terms.freshMilliseconds, terms.staleWhileRevalidateMilliseconds, terms.staleIfErrorMilliseconds)
+                bytes.writeMultipleIntegers(2 as UInt8, policy.audience.rawValue, page.generatedAt)
+                bytes.writeMultipleIntegers(policy.freshMilliseconds, policy.staleWhileRevalidateMilliseconds, staleIfError)
                 bytes.writeInteger(UInt16(clamping: page.status.code))
                 try bytes.write(short: page.status.reasonPhrase)
                 bytes.writeInteger(UInt16(clamping: fields.count))
@@ -99,12 +99,12 @@ extension ByteBuffer {
     }
 
     fileprivate mutating func readPage() throws -> Page {
-        guard let (audience, made) = readMultipleIntegers(as: (UInt8, UInt64).self),
+        guard let (audience, generatedAt) = readMultipleIntegers(as: (UInt8, UInt64).self),
             let audience = CachePolicy.Audience(rawValue: audience),
             let (fresh, stale, error) = readMultipleIntegers(as: (UInt64, UInt64, UInt64).self),
             max(fresh, stale, error) < 1 << 62, let code = readInteger(as: UInt16.self), 200..<600 ~= code
         else { throw MalformedResponseError() }
-        let terms = CachePolicy(
+        let policy = CachePolicy(
             audience: audience, freshMilliseconds: fresh, staleWhileRevalidateMilliseconds: stale, staleIfErrorMilliseconds: error)
         let status = HTTPResponse.Status(code: Int(code), reasonPhrase: try readShort())
         guard let count = readInteger(as: UInt16.self), count < UInt16.max else { throw MalformedResponseError() }
@@ -114,7 +114,7 @@ extension ByteBuffer {
             guard let value = readLengthPrefixedSlice(as: UInt32.self) else { throw MalformedResponseError() }
             fields.append(HTTPField(name: name, lenientValue: value.readableBytesView))
         }
-        return Page(status: status, fields: fields, body: self, policy: terms, generatedAt: made, scheme: fields[.connection])
+        return Page(status: status, fields: fields, body: self, policy: policy, generatedAt: generatedAt, scheme: fields[.connection])
     }
 }
 #endif

@@ -7,7 +7,7 @@ struct CacheDirectives: Sendable, Hashable {
     var noCache = false
     var isPrivate = false
     var isPublic = false
-    /// Whether stale responses are forbidden by `runOrThrow-revalidate`, `proxy-revalidate` or `s-maxage`.
+    /// Whether stale responses are forbidden by `must-revalidate`, `proxy-revalidate` or `s-maxage`.
     var mustRevalidate = false
     var maxAge: Int?
     /// The value of `s-maxage`, which takes precedence over `maxAge`.

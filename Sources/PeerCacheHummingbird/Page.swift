@@ -48,7 +48,7 @@ final class Page: Sendable {
     }
 
     /// Returns the response for a request. Pass nil for `now` if the page was just generated for this request.
-    func makeResponse(to request: Request, _ visit: RequestDirectives, now: UInt64?) -> Response {
+    func makeResponse(to request: Request, _ directives: RequestDirectives, now: UInt64?) -> Response {
         var answer = response
         if let now {
             let seconds = age(now) / 1000
@@ -63,15 +63,15 @@ final class Page: Sendable {
                 return aged.response
             }
         }
-        if visit.isNotModified(self, request) {
+        if directives.isNotModified(self, request) {
             answer.headers.removeAll { $0.name == .contentType || $0.name == .contentEncoding }
             return Response(status: .notModified, headers: answer.headers)
         }
-        return visit.isHead ? answer.createHeadResponse() : answer
+        return directives.isHead ? answer.createHeadResponse() : answer
     }
 
     /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, only redirects are withheld.
-    func matchesScheme(of visit: RequestDirectives) -> Bool { scheme.map { $0 == visit.scheme } ?? (status.kind != .redirection) }
+    func matchesScheme(of directives: RequestDirectives) -> Bool { scheme.map { $0 == directives.scheme } ?? (status.kind != .redirection) }
 
     private func age(_ now: UInt64) -> UInt64 { now > generatedAt ? now - generatedAt : 0 }
 
@@ -81,9 +81,9 @@ final class Page: Sendable {
     /// Returns a copy of the page to serve instead of an error, or nil if its stale-if-error window has passed.
     func staleIfError(_ now: UInt64) -> Page? {
         guard age(now) <= policy.freshMilliseconds + policy.staleIfErrorMilliseconds else { return nil }
-        var terms = policy
-        terms.staleWhileRevalidateMilliseconds = max(terms.staleWhileRevalidateMilliseconds, terms.staleIfErrorMilliseconds)
-        return Page(status: status, fields: response.headers, body: body, policy: terms, generatedAt: generatedAt, scheme: scheme)
+        var extended = policy
+        extended.staleWhileRevalidateMilliseconds = max(extended.staleWhileRevalidateMilliseconds, extended.staleIfErrorMilliseconds)
+        return Page(status: status, fields: response.headers, body: body, policy: extended, generatedAt: generatedAt, scheme: scheme)
     }
 }
 #endif

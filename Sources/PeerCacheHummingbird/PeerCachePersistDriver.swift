@@ -37,8 +37,8 @@ public struct PeerCachePersistDriver: PersistDriver {
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value), storageKeys = try await StorageKeys(key, cache)
         guard try await !hasValue(storageKeys.alternative) else { throw PersistError.duplicate }
-        try await cache.change(storageKeys.primary) { held in
-            guard held == nil else { throw PersistError.duplicate }
+        try await cache.change(storageKeys.primary) { entry in
+            guard entry == nil else { throw PersistError.duplicate }
             return (expiresImmediately(expires) ? .keep : .store(bytes, ttl: expires), ())
         }
     }
@@ -62,11 +62,11 @@ public struct PeerCachePersistDriver: PersistDriver {
             return
         }
         for storageKey in [storageKeys.alternative, storageKeys.primary] {
-            if try await cache.change(storageKey, { held in (held == nil ? .keep : .replace(bytes), held != nil) }) { return }
+            if try await cache.change(storageKey, { entry in (entry == nil ? .keep : .replace(bytes), entry != nil) }) { return }
         }
         // Let this read throw if no replica responds, because ignoring the error could undo a logout.
         guard try await cache.get(storageKeys.removalMarker) == nil else { return }
-        try await cache.change(storageKeys.primary) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
+        try await cache.change(storageKeys.primary) { entry in (entry == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
 
     /// Returns the value of a key, or nil if it is missing or has expired.
@@ -79,8 +79,8 @@ public struct PeerCachePersistDriver: PersistDriver {
     public func getWithTTL<Object: Codable & Sendable>(
         key: String, as type: Object.Type
     ) async throws -> (object: Object, ttl: Duration?)? {
-        guard key.utf8.count <= Self.keyBytesMax, let held = try await find(StorageKeys(key, cache)) else { return nil }
-        do { return (try ValueCodec<Object>.json.decode(held.value), held.ttl) } catch { throw PersistError.invalidConversion }
+        guard key.utf8.count <= Self.keyBytesMax, let entry = try await find(StorageKeys(key, cache)) else { return nil }
+        do { return (try ValueCodec<Object>.json.decode(entry.value), entry.ttl) } catch { throw PersistError.invalidConversion }
     }
 
     /// Removes a key if it is present.
@@ -103,7 +103,7 @@ public struct PeerCachePersistDriver: PersistDriver {
         // Check the hashed key again at the end, because the value may have moved there in the meantime.
         for storageKey in [storageKeys.hashed, storageKeys.plain, storageKeys.hashed] {
             do {
-                if let held = try await cache.get(storageKey) { return held }
+                if let entry = try await cache.get(storageKey) { return entry }
             } catch let error as PeerCacheError where error.code == .peerUnreachable { unreachableError = error }
         }
         if let unreachableError { throw unreachableError }

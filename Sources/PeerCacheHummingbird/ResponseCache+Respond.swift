@@ -19,18 +19,18 @@ extension ResponseCache {
     /// Serves a request from the cache, or from the handler on a miss.
     /// - Parameter handler: Generates the response. It is called a second time to stream a body that turns out to be too large.
     func respond(
-        _ request: Request, _ visit: RequestDirectives, _ address: String, by handler: (Request) async throws -> Response
+        _ request: Request, _ directives: RequestDirectives, _ address: String, by handler: (Request) async throws -> Response
     ) async throws -> Response {
         var key = address, variants: Variants?, startedAt: UInt64?, removed: Page?
         for _ in 0..<Self.lookupsMax {
-            var load: Load?, kept: CachedResponse?
+            var load: Load?, cached: CachedResponse?
             do {
-                if visit.isHead {
-                    kept = try await pages.get(key)
+                if directives.isHead {
+                    cached = try await pages.get(key)
                 } else {
-                    kept = try await pages.getOrLoad(key) { old in
+                    cached = try await pages.getOrLoad(key) { old in
                         // Create this only on a miss, because copying its fields costs more than a cache hit.
-                        var own = Load(cache: self, visit: visit, address: address, variants: variants, removed: removed)
+                        var own = Load(cache: self, visit: directives, address: address, variants: variants, removed: removed)
                         defer { load = own }
                         return try await own.run(request, replacing: old, by: handler)
                     }
@@ -47,32 +47,32 @@ extension ResponseCache {
                 // The cache is unavailable, so fall back to the handler.
                 break
             }
-            if let own = load?.respond { return try own.get().forwarded(visit, pages.lastMiss(key)) }
-            switch kept {
-            case .page(let page) where !page.matchesScheme(of: visit):
+            if let own = load?.respond { return try own.get().forwarded(directives, pages.lastMiss(key)) }
+            switch cached {
+            case .page(let page) where !page.matchesScheme(of: directives):
                 // Give the URL one variant per scheme from now on, so that removing the URL still removes all of its pages.
                 let byScheme = Variants(names: [])
-                guard variants == nil, let variant = byScheme.key(address, request, visit),
+                guard variants == nil, let variant = byScheme.key(address, request, directives),
                     (try? await pages.set(address, .varies(byScheme), ttl: Self.markerTTL)) != nil
                 else { return try await handler(request) }
                 (key, variants) = (variant, byScheme)
             case .page(let page):
                 let now = now
-                guard page.policy.audience.includes(visit) else { return try await handler(request) }
-                if visit.requiresRefresh, page.generatedAt < startedAt ?? now {
+                guard page.policy.audience.includes(directives) else { return try await handler(request) }
+                if directives.requiresRefresh, page.generatedAt < startedAt ?? now {
                     startedAt = startedAt ?? now
                     try? await pages.remove(key)
                 } else if page.isUsable(now) {
-                    return page.makeResponse(to: request, visit, now: now)
+                    return page.makeResponse(to: request, directives, now: now)
                 } else {
                     // The page is too stale, and the request that regenerates it is about to remove it.
                     try await Task.sleep(for: .milliseconds(5))
                 }
             case .varies(let found):
-                guard let variant = found.key(address, request, visit) else { return try await handler(request) }
+                guard let variant = found.key(address, request, directives) else { return try await handler(request) }
                 (key, variants) = (variant, found)
-            case .uncacheable: return try await bypass(request, visit, key, by: handler)
-            case .tooLarge: return try await bypass(request, visit, key, isLong: true, by: handler)
+            case .uncacheable: return try await bypass(request, directives, key, by: handler)
+            case .tooLarge: return try await bypass(request, directives, key, isLong: true, by: handler)
             case nil: return try await handler(request)
             }
         }
@@ -82,10 +82,11 @@ extension ResponseCache {
     /// Calls the handler directly. If the response is cacheable, it clears the URL's marker so that the next request can cache one.
     /// - Parameter isLong: Whether to assume that a body of unknown length is too large.
     private func bypass(
-        _ request: Request, _ visit: RequestDirectives, _ key: String, isLong: Bool = false, by handler: (Request) async throws -> Response
+        _ request: Request, _ directives: RequestDirectives, _ key: String, isLong: Bool = false,
+        by handler: (Request) async throws -> Response
     ) async throws -> Response {
         let response = try await handler(request).bypassed, length = response.body.contentLength ?? (isLong ? .max : 0)
-        guard !visit.isHead, length <= bodyBytesMax, CachePolicy(response, to: visit, options) != nil else { return response }
+        guard !directives.isHead, length <= bodyBytesMax, CachePolicy(response, to: directives, options) != nil else { return response }
         // Another request may have cached a page in the meantime.
         if case .page? = try? await pages.get(key) { return response }
         try? await pages.remove(key)
@@ -120,11 +121,11 @@ extension ResponseCache {
             stalePage = stalePage ?? removed
             do {
                 let response = try await handler(request.unconditional)
-                if response.status.code >= 500, let standIn = serveStale(for: stalePage, request) { return standIn }
+                if response.status.code >= 500, let stale = serveStale(for: stalePage, request) { return stale }
                 return try await store(response, startedAt, request, by: handler)
             } catch {
                 let isClientError = (error as? any HTTPResponseError).map { $0.status.code < 500 } ?? false
-                if !isClientError, !(error is CancellationError), let standIn = serveStale(for: stalePage, request) { return standIn }
+                if !isClientError, !(error is CancellationError), let stale = serveStale(for: stalePage, request) { return stale }
                 respond = .failure(error)
                 // If this request was cancelled, rethrow so that a waiting request takes over the load.
                 if error is CancellationError { throw error }
@@ -153,11 +154,12 @@ extension ResponseCache {
             _ response: Response, _ startedAt: UInt64, _ request: Request, by handler: (Request) async throws -> Response
         ) async throws -> Loaded<CachedResponse> {
             respond = .success(response)
-            guard var terms = CachePolicy(response, to: visit, cache.options) else { return uncacheableMarker() }
+            guard var policy = CachePolicy(response, to: visit, cache.options) else { return uncacheableMarker() }
             let age = response.headers[.age].flatMap(UInt64.init).map { min($0, 1 << 40) * 1000 } ?? 0
-            guard age < terms.freshMilliseconds else { return uncacheableMarker() }
-            let remaining = Duration.milliseconds(terms.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
-            terms.freshMilliseconds = age + max(1, jitter.shorten(remaining, hash: publicHash(address), clock: startedAt).wholeMilliseconds)
+            guard age < policy.freshMilliseconds else { return uncacheableMarker() }
+            let remaining = Duration.milliseconds(policy.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
+            let shortened = jitter.shorten(remaining, hash: publicHash(address), clock: startedAt)
+            policy.freshMilliseconds = age + max(1, shortened.wholeMilliseconds)
             if let extended = moreVariants(response) {
                 // This response is not cached, because it was loaded under a key that lacks the new `Vary` headers.
                 guard variants != nil else { return Loaded(.varies(extended), ttl: ResponseCache.markerTTL) }
@@ -185,11 +187,10 @@ extension ResponseCache {
                 return uncacheableMarker()
             }
             let page = Page(
-                status: response.status, fields: response.headers, body: collected.bytes, policy: terms,
-                generatedAt: startedAt > age ? startedAt - age : 0,
-                scheme: visit.scheme)
+                status: response.status, fields: response.headers, body: collected.bytes, policy: policy,
+                generatedAt: startedAt > age ? startedAt - age : 0, scheme: visit.scheme)
             respond = .success(page.makeResponse(to: request, visit, now: nil))
-            return Loaded(.page(page), ttl: .milliseconds(terms.freshMilliseconds - age), tags: response.headers.cacheTags)
+            return Loaded(.page(page), ttl: .milliseconds(policy.freshMilliseconds - age), tags: response.headers.cacheTags)
         }
 
         /// Returns new variants if the response varies on headers that the key does not include yet, and nil otherwise.

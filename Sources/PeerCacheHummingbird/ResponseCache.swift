@@ -90,9 +90,9 @@ public struct ResponseCache: Sendable {
 
     /// Calls the handler while the URL is marked as in progress for this task.
     func withURLInProgress(_ address: String, _ handler: () async throws -> Response) async throws -> Response {
-        var asked = Self.urlsInProgress
-        asked[pages.name, default: []].append(address)
-        return try await Self.$urlsInProgress.withValue(asked) { try await handler() }
+        var inProgress = Self.urlsInProgress
+        inProgress[pages.name, default: []].append(address)
+        return try await Self.$urlsInProgress.withValue(inProgress) { try await handler() }
     }
 }
 

@@ -18,12 +18,12 @@ public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware
         _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
     ) async throws -> Response {
         let address = ResponseCache.key(request.head.authority ?? "", request.head.path ?? "")
-        guard let visit = RequestDirectives(request), let address, !cache.isInProgress(address) else {
+        guard let directives = RequestDirectives(request), let address, !cache.isInProgress(address) else {
             let response = try await next(request, context)
             await cache.removeChanged(by: request, response)
             return response
         }
-        return try await cache.respond(request, visit, address) { request in
+        return try await cache.respond(request, directives, address) { request in
             var response = try await cache.withURLInProgress(address) { try await next(request, context) }
             // Hummingbird's compression middleware does not set `Vary` itself.
             if response.headers.contains(.contentEncoding), !response.headers.vary.contains(.acceptEncoding) {

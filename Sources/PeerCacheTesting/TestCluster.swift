@@ -186,13 +186,13 @@ extension TestCluster.State {
     func partition(of member: TestMember) -> Int { partitions[ObjectIdentifier(member)] ?? 0 }
 
     fileprivate var isSettled: Bool {
-        let running = members.filter { !$0.isPaused }.map { (peer: $0.peer, side: partition(of: $0), sees: $0.peer.membersPresent) }
+        let running = members.filter { !$0.isPaused }.map { (peer: $0.peer, partition: partition(of: $0), view: $0.peer.membersPresent) }
         return running.allSatisfy { one in
-            let agrees = running.allSatisfy { other in
-                if one.side != other.side { return !one.sees.ids.contains(other.peer.id) }
-                return (other.peer.isObserver || one.sees.ids.contains(other.peer.id)) && one.sees.digest == other.sees.digest
+            let isConsistent = running.allSatisfy { other in
+                if one.partition != other.partition { return !one.view.ids.contains(other.peer.id) }
+                return (other.peer.isObserver || one.view.ids.contains(other.peer.id)) && one.view.digest == other.view.digest
             }
-            return agrees && one.sees.ids.isDisjoint(with: removedIDs) && one.peer.readiness.isReady
+            return isConsistent && one.view.ids.isDisjoint(with: removedIDs) && one.peer.readiness.isReady
         }
     }
 }

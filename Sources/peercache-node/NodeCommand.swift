@@ -40,8 +40,7 @@ struct NodeCommand: AsyncParsableCommand {
     @Option(help: .init("A second secret that other peers may use during a rotation. Requires --hash-key-file.", valueName: "file"))
     var acceptedSecretFile: [String] = []
 
-    @Option(
-        help: .init("The cluster's original secret, which determines key placement. Always set it once you rotate.", valueName: "file"))
+    @Option(help: .init("The cluster's original secret, which determines key placement. Always set it once you rotate.", valueName: "file"))
     var hashKeyFile: [String] = []
 
     @Option(
@@ -116,8 +115,7 @@ struct NodeCommand: AsyncParsableCommand {
     @Flag(help: "Keep the databases' keys off the admin page and out of logs, for example if they are session IDs.")
     var hideKeys = false
 
-    @Option(
-        help: .init("A majority of the initial peers. Must match the applications that use strict caches.", valueName: "count"))
+    @Option(help: .init("A majority of the initial peers. Must match the applications that use strict caches.", valueName: "count"))
     var minimumPeers: [String] = []
 
     @Option(help: .init("trace, debug, info, notice, warning, error or critical. Default: info.", valueName: "level"))

@@ -61,7 +61,7 @@ static void load(void) {
 #define FIND(result, name, parameters) \
     *(void **)&name = dlsym(library, #name); \
     if (!name) { \
-        snprintf(problem, sizeof problem, "libcrypto has no function %s", #name); \
+        snprintf(problem, sizeof problem, "libcrypto is missing the symbol %s", #name); \
         return; \
     }
     FUNCTIONS(FIND)
@@ -70,7 +70,7 @@ static void load(void) {
     // Use a private context, so that neither the system's nor the application's OpenSSL configuration can disable algorithms that peers need.
     context = OSSL_LIB_CTX_new();
     if (context && OSSL_PROVIDER_load(context, "default")) aes_256_gcm = EVP_CIPHER_fetch(context, "AES-256-GCM", NULL);
-    if (!aes_256_gcm) snprintf(problem, sizeof problem, "libcrypto has no AES-256-GCM");
+    if (!aes_256_gcm) snprintf(problem, sizeof problem, "libcrypto does not support AES-256-GCM");
 }
 
 const char *peercache_libcrypto_problem(void) {

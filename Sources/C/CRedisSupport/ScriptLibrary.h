@@ -224,7 +224,7 @@ static const char library[] =
     "    if sub(text, 1, 1) == '-' then text = sub(text, 2) end\n"
     "    return {err = find(text, ' ', 1, true) and text or 'ERR ' .. text}\n"
     "  end,\n"
-    "  setresp = function(version) if version ~= 2 then error('redis.setresp() takes 2 only', 2) end end\n"
+    "  setresp = function(version) if version ~= 2 then error('redis.setresp() supports only RESP2', 2) end end\n"
     "}\n"
     "local globals = {\n"
     "  assert = assert, error = error, getmetatable = getmetatable, ipairs = ipairs, next = next, pairs = pairs, pcall = pcall, rawequal = rawequal,\n"

@@ -270,7 +270,7 @@ static int perform(lua_State *lua, peercache_script_request request, bool raises
         return 1;
     }
     // Append a zero byte so that the search for the end of the last line terminates.
-    if (!peercache_reply_append(&engine->answer, "", 1)) return fail_with(lua, "ERR no memory for the reply");
+    if (!peercache_reply_append(&engine->answer, "", 1)) return fail_with(lua, "ERR not enough memory for the reply");
     const char *at = engine->answer.bytes;
     bool is_error = *at == '-';
     lua_settop(lua, 0);
@@ -291,13 +291,13 @@ static int digest(lua_State *lua) {
 static void append(lua_State *lua, const void *bytes, size_t count) {
     engine *engine = engine_of(lua);
     if (engine->result->count + count > engine->bytes_max || !peercache_reply_append(engine->result, bytes, count)) {
-        fail_with(lua, "ERR the script returns more than there is room for");
+        fail_with(lua, "ERR the script's result is too large");
     }
 }
 
 /// Enforces the time limit and the limit on the number of values, each of which takes far more memory as a Swift reply than here.
 static void count_value(lua_State *lua) {
-    if (++engine_of(lua)->values > values_max) fail_with(lua, "ERR the script returns more than there is room for");
+    if (++engine_of(lua)->values > values_max) fail_with(lua, "ERR the script's result is too large");
     if (engine_of(lua)->values % 1024 == 0) peercache_script_check_time(lua);
 }
 
@@ -379,7 +379,7 @@ static int describe(lua_State *lua) {
         lua_replace(lua, 1);
     }
     const char *text = lua_tostring(lua, 1);
-    if (!text) text = "ERR the script threw something that is no text";
+    if (!text) text = "ERR the script raised an error that is not a string";
     // Clients classify an error by its first word, which is in upper case.
     const char *code = text + strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
     code = code > text && *code == ' ' ? "" : "ERR ";
@@ -428,7 +428,7 @@ static void push_script(lua_State *lua, engine *engine) {
         text = end;
     }
     // Reject precompiled bytecode, because it could escape the sandbox.
-    if (count && text[0] == LUA_SIGNATURE[0]) fail_with(lua, "ERR the script is no text");
+    if (count && text[0] == LUA_SIGNATURE[0]) fail_with(lua, "ERR precompiled Lua bytecode is not supported");
     peercache_text source = {text ? text : "", count};
     if (lua_load(lua, read_source, &source, "@user_script")) {
         lua_pushfstring(lua, "ERR Error compiling script (new function): %s", lua_tostring(lua, -1));

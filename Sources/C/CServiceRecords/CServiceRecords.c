@@ -43,7 +43,7 @@ static int ask(const char *name, uint16_t server_port, unsigned char *answer, in
 static int records(const unsigned char *answer, int length, struct peercache_service *services, int max, const char **reason) {
     ns_msg message;
     if (ns_initparse(answer, length < ANSWER_MAX ? length : ANSWER_MAX, &message) != 0) {
-        *reason = "the answer cannot be read";
+        *reason = "malformed DNS response";
         return -1;
     }
     int found = 0;
@@ -64,7 +64,7 @@ static int records(const unsigned char *answer, int length, struct peercache_ser
 int peercache_services(const char *name, uint16_t server_port, struct peercache_service *services, int max, const char **reason) {
     unsigned char *answer = malloc(ANSWER_MAX);
     if (answer == NULL) {
-        *reason = "no memory";
+        *reason = "out of memory";
         return -1;
     }
     int error = 0, length = ask(name, server_port, answer, &error), found;
@@ -73,8 +73,8 @@ int peercache_services(const char *name, uint16_t server_port, struct peercache_
     } else {
         *reason = error == HOST_NOT_FOUND ? "no such name"
             : error == NO_DATA            ? "the name has no SRV records"
-            : error == TRY_AGAIN          ? "no name server answered"
-                                          : "the name server refused";
+            : error == TRY_AGAIN          ? "no name server responded"
+                                          : "the name server refused the query";
         found = error == HOST_NOT_FOUND || error == NO_DATA ? -2 : -1;
     }
     free(answer);

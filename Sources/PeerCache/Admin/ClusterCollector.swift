@@ -52,11 +52,11 @@ final class ClusterCollector: Sendable {
     private func collect() async -> [PeerID: PeerStatus] {
         await withTaskGroup(of: (PeerID, PeerStatus?).self) { group in
             var remaining = cluster.routing.reachableMembers.makeIterator(), statuses: [PeerID: PeerStatus] = [:]
-            func askNext() { if let other = remaining.next() { group.addTask { (other, await self.fetchStatus(other)) } } }
-            for _ in 0..<Self.concurrentRequestsMax { askNext() }
+            func requestNext() { if let other = remaining.next() { group.addTask { (other, await self.fetchStatus(other)) } } }
+            for _ in 0..<Self.concurrentRequestsMax { requestNext() }
             while let (other, answer) = await group.next() {
                 statuses[other] = answer
-                askNext()
+                requestNext()
             }
             return statuses
         }
@@ -77,12 +77,12 @@ final class ClusterCollector: Sendable {
             clock == 0 ? nil : Int(clamping: (now - min(now, Stamp(clock: clock, origin: 0).milliseconds)) / 1000)
         }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
-            let gone = member.status.isPresent ? nil : seconds(since: member.since) ?? .max
-            if let gone, gone > ClusterStatus.departedSecondsMax { return nil }
+            let departedSeconds = member.status.isPresent ? nil : seconds(since: member.since) ?? .max
+            if let departedSeconds, departedSeconds > ClusterStatus.departedSecondsMax { return nil }
             let isMe = member.record.id == cluster.me
             return ClusterStatus.Member(
                 id: member.record.id.description, name: member.record.name, address: member.record.address.description,
-                zone: member.record.zone, status: member.status, cause: member.cause, secondsSinceDeparture: gone,
+                zone: member.record.zone, status: member.status, cause: member.cause, secondsSinceDeparture: departedSeconds,
                 seconds: seconds(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
                 reported: isMe ? own() : statuses[member.record.id])

@@ -19,13 +19,13 @@ final class RecentStatistics: Sendable {
         var evictions = 0
         var missRatioEstimate = MissRatioEstimate()
 
-        init(_ figures: PeerStatistics) {
+        init(_ stats: PeerStatistics) {
             nanoseconds = ClusterClock.monotonicNanoseconds
-            caches = figures.caches.map(CacheTotals.init)
-            delays = figures.loopDelays.counts
+            caches = stats.caches.map(CacheTotals.init)
+            delays = stats.loopDelays.counts
             processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
-            evictions = figures.memory.evictions
-            missRatioEstimate = figures.missRatioEstimate
+            evictions = stats.memory.evictions
+            missRatioEstimate = stats.missRatioEstimate
         }
     }
 
@@ -52,8 +52,8 @@ final class RecentStatistics: Sendable {
         (self.configuration, self.hotKeys, self.redisPorts) = (configuration, hotKeys, redisPorts)
     }
     /// Returns the last minute's hit ratio and the estimates for half and double the memory, or nil if there were no reads.
-    func hitRatios(_ figures: PeerStatistics) -> HitRatios? {
-        let now = Sample(figures), before = state.withLock { $0.samples.first }
+    func hitRatios(_ stats: PeerStatistics) -> HitRatios? {
+        let now = Sample(stats), before = state.withLock { $0.samples.first }
         let deltas = now.caches.enumerated().map { index, cache in
             cache.since(before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil })
         }
@@ -65,12 +65,12 @@ final class RecentStatistics: Sendable {
     }
 
     /// Records a sample. Called every ten seconds.
-    func recordSample(_ figures: PeerStatistics) {
+    func recordSample(_ stats: PeerStatistics) {
         hotKeys.decay()
-        let sample = Sample(figures)
+        let sample = Sample(stats)
         state.withLock { state in
             state.began = state.began ?? sample.nanoseconds
-            Self.trackDigest(figures.routing.digest, sample.nanoseconds, &state)
+            Self.trackDigest(stats.routing.digest, sample.nanoseconds, &state)
             if let last = state.samples.last {
                 let deltas = sample.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
                 state.readTrend.append(deltas.reduce(0) { $0 + $1.readCount })
@@ -97,10 +97,10 @@ final class RecentStatistics: Sendable {
     }
 
     /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
-    func json(_ figures: @autoclosure () -> PeerStatistics) -> [UInt8]? {
+    func json(_ stats: @autoclosure () -> PeerStatistics) -> [UInt8]? {
         let now = ClusterClock.monotonicNanoseconds
         if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < 1_000_000_000 { return cached.bytes }
-        var status = status(figures())
+        var status = status(stats())
         guard var data = try? JSONEncoder().encode(status) else { return nil }
         if data.count > WireLimits.chunkBytes {  // Possible with maximum-length names in which JSON escapes every character.
             (status.cachesLeftOut, status.caches) = (status.cachesLeftOut + status.caches.count, [])
@@ -112,9 +112,9 @@ final class RecentStatistics: Sendable {
         return bytes
     }
 
-    func status(_ figures: PeerStatistics) -> PeerStatus {
-        let now = Sample(figures), routing = figures.routing
-        let (before, began, digestSince, failing, useless, readTrend, loadTrend) = state.withLock { state in
+    func status(_ stats: PeerStatistics) -> PeerStatus {
+        let now = Sample(stats), routing = stats.routing
+        let (before, startedAt, digestSince, failing, useless, readTrend, loadTrend) = state.withLock { state in
             Self.trackDigest(routing.digest, now.nanoseconds, &state)
             return (
                 state.samples.first, state.began ?? now.nanoseconds, state.digest?.since ?? now.nanoseconds, state.failingSince,
@@ -124,47 +124,47 @@ final class RecentStatistics: Sendable {
         }
         let window = max(1, Double(now.nanoseconds - (before?.nanoseconds ?? now.nanoseconds)) / 1_000_000_000)
         let record = routing.view?.member(routing.me)?.record
-        let memory = figures.memory, slots = figures.slots
-        let caches = figures.caches.enumerated().map { index, cache in
+        let memory = stats.memory, slots = stats.slots
+        let caches = stats.caches.enumerated().map { index, cache in
             let totals = index < now.caches.count ? now.caches[index] : CacheTotals(cache)
             return PeerStatus.Cache(
                 cache, totals, since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
                 failingSeconds: failing[index].map { Int((now.nanoseconds - $0) / 1_000_000_000) },
                 slowerThanLoaderSeconds: useless[index].map { Int((now.nanoseconds - $0) / 1_000_000_000) })
         }
-        let chosen =
+        let selected =
             caches.count <= PeerStatus.cachesMax
             ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(PeerStatus.cachesMax))
         return PeerStatus(
             id: routing.me.description, name: configuration.identity.name, zone: configuration.identity.zone,
-            address: record?.address.description ?? "", seconds: Int((now.nanoseconds - began) / 1_000_000_000),
-            reasons: figures.reasons, digest: String(routing.digest, radix: 16),
+            address: record?.address.description ?? "", seconds: Int((now.nanoseconds - startedAt) / 1_000_000_000),
+            reasons: stats.reasons, digest: String(routing.digest, radix: 16),
             digestSeconds: Int((now.nanoseconds - digestSince) / 1_000_000_000),
             ownedSlots: routing.myIndex.map { routing.placement.slotCounts(rank: 0)[$0] } ?? 0,
-            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: figures.nonVotingSlots,
-            storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: figures.nearEntries,
-            connections: figures.links.count, plainConnections: figures.plainConnections, loadersRunning: figures.loadersRunning,
-            regions: figures.regions.map(PeerStatus.Region.init),
+            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: stats.nonVotingSlots,
+            storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: stats.nearEntries,
+            connections: stats.links.count, plainConnections: stats.plainConnections, loadersRunning: stats.loadersRunning,
+            regions: stats.regions.map(PeerStatus.Region.init),
             residentBytes: ProcessStatistics.resident,
             window: window,
             processor: before.map { (now.processorSeconds - $0.processorSeconds) / window },
             loopDelay: zip(now.delays, before?.delays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
             evictions: UInt64(max(0, now.evictions - (before?.evictions ?? now.evictions))),
-            caches: chosen, cachesLeftOut: caches.count - chosen.count, hotKeys: topKeys(figures, window: window), readTrend: readTrend,
+            caches: selected, cachesLeftOut: caches.count - selected.count, hotKeys: topKeys(stats, window: window), readTrend: readTrend,
             loadTrend: loadTrend,
             hitsLostByHalf: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? now.missRatioEstimate.lostByHalf),
             hitsGainedByDouble: now.missRatioEstimate.gainedByDouble
                 - (before?.missRatioEstimate.gainedByDouble ?? now.missRatioEstimate.gainedByDouble),
-            unconfirmedRemovals: figures.pendingRemovals, settings: PeerStatus.Settings(configuration),
+            unconfirmedRemovals: stats.pendingRemovals, settings: PeerStatus.Settings(configuration),
             redisClients: redisPorts.recent)
     }
 
-    private func topKeys(_ figures: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
+    private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
         // At a steady rate, a count with a half-life of 30 s equals the reads of 30 s / ln 2 = 43.3 s. A peer that started more recently
         // has counted for a shorter time.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
         return hotKeys.top(20).compactMap { key, share, reads in
-            guard let cache = figures.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
+            guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
             return PeerStatus.HotKey(
                 cache: cache.name, key: Self.describe(key: key.bytes, of: cache.types), share: share, readsPerSecond: reads / seconds)
         }

@@ -149,14 +149,14 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Serves another version's incomplete value if the local load hangs, because that is better than the initial value.
     private func fallBackIfLocalLoadHangs() {
         let old: UnsafeRawPointer? = state.withLock { state in
-            guard state.machine.visibleStamp == .zero, state.machine.latestStamp > .zero, let held = state.latest else {
+            guard state.machine.visibleStamp == .zero, state.machine.latestStamp > .zero, let latest = state.latest else {
                 state.fallbackAt = nil
                 return nil
             }
             let now = ClusterClock.monotonicNanoseconds, fallbackAt = state.fallbackAt ?? now + Self.fallbackNanoseconds
             state.fallbackAt = fallbackAt
             guard now >= fallbackAt, state.machine.fallBackToIncomplete() else { return nil }
-            return publish(held.object)
+            return publish(latest.object)
         }
         retire(old)
     }
@@ -179,8 +179,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             state.tasks[number] = loaders.start { [self] in
                 // Take the stamp inside the task, because the task may start late and an earlier stamp would lose to an older load. The
                 // stamp exceeds the current one, so that the result replaces the current value.
-                let held = self.state.withLock { $0.machine.latestStamp }
-                let stamp = cluster.mint(above: held)
+                let localStamp = self.state.withLock { $0.machine.latestStamp }
+                let stamp = cluster.mint(above: localStamp)
                 do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
                     self.failed(number, error)
                 }
@@ -250,10 +250,10 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Sends this instance's stamp to another instance, and adopts that instance's value if it is newer.
     private func compare(with other: PeerID) async -> EverywhereMachine.Response {
-        let (held, digest) = state.withLock { ($0.machine.latestStamp, $0.machine.digest) }
-        let message = Message(.compareEverywhere(held, placement: digest), cache: Array(name.utf8), fingerprint: type)
+        let (localStamp, digest) = state.withLock { ($0.machine.latestStamp, $0.machine.digest) }
+        let message = Message(.compareEverywhere(localStamp, placement: digest), cache: Array(name.utf8), fingerprint: type)
         switch await cluster.call(other, message, timeout: Self.requestTimeout) {
-        case .everywhere(_, held, _): return .has(held)
+        case .everywhere(_, localStamp, _): return .has(localStamp)
         case .everywhere(let bytes, let stamp, let schema):
             guard cluster.clock.accepts(stamp) else { return .none }
             guard let content = try? decode(bytes) else { return incompatible(with: other) }
@@ -303,18 +303,18 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Replies to a stamp comparison. Returns false without replying if this instance's value is older.
     private func replyToComparison(_ stamp: Stamp, _ digest: UInt64, _ reply: Reply) -> Bool {
-        let (verdict, bytes, schema, held) = state.withLock { state in
+        let (result, bytes, schema, localStamp) = state.withLock { state in
             Self.updateMembership(cluster.routing, &state.machine)
-            let held = state.machine.latestStamp
+            let localStamp = state.machine.latestStamp
             // An observer accepts no requests, so a newer value cannot be fetched from it.
-            let verdict: EverywhereMachine.ComparisonResult =
+            let result: EverywhereMachine.ComparisonResult =
                 reply.connection.role == .observer
-                ? held > stamp ? .newer : .same(agrees: true)
+                ? localStamp > stamp ? .newer : .same(agrees: true)
                 : state.machine.handleComparison(by: reply.connection.peer, stamp, digest: digest)
-            return (verdict, state.latest?.bytes ?? ByteBuffer(), state.loadedSchema, held)
+            return (result, state.latest?.bytes ?? ByteBuffer(), state.loadedSchema, localStamp)
         }
-        switch verdict {
-        case .newer: reply.send(.everywhere(bytes, held, schema: schema))
+        switch result {
+        case .newer: reply.send(.everywhere(bytes, localStamp, schema: schema))
         case .behind: return false
         case .same(let agrees):
             reply.send(agrees ? .everywhere(ByteBuffer(), stamp, schema: 0) : cluster.notOwner)
@@ -379,9 +379,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         func isStopped() -> Bool { cluster.tasks.isStopped }
         await changes.wait { isStopped() || state.withLock { $0.machine.hasSucceeded(number) } != nil }
         try Task.checkCancellation()
-        let (hasBrought, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
-        guard let hasBrought, !isStopped() else { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
-        guard hasBrought else {
+        let (succeeded, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
+        guard let succeeded, !isStopped() else { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
+        guard succeeded else {
             // Report the error of this load, or of a later load that has failed since.
             if let failure, failure.number >= number { throw failure.error }
             throw PeerCacheError(.indeterminate, "The loader of \"\(name)\" did not produce a value.")

@@ -15,24 +15,24 @@ extension ByteCache {
     ///   - deadline: The monotonic time at which to give up.
     /// - Returns: The locked keys, or nil if an owner runs a version without locks.
     package func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> LockedKeys? {
-        let core = cache
+        let untyped = cache
         do {
-            try rejectIfVersioned(of: core)
-            for key in keys { try await core.prepare(key) }
-            let keys = keys.map(core.key)
-            for key in keys where core.pendingRemovals.covers(key, of: core) {
-                _ = try await Deadline.limit(to: deadline) { try await core.remove(key) }
+            try rejectIfVersioned(of: untyped)
+            for key in keys { try await untyped.prepare(key) }
+            let keys = keys.map(untyped.key)
+            for key in keys where untyped.pendingRemovals.covers(key, of: untyped) {
+                _ = try await Deadline.limit(to: deadline) { try await untyped.remove(key) }
             }
-            return try await LockedKeys(keys, of: core, mode, valueBytesMax: valueBytesMax, deadline: deadline)
-        } catch let error as any CodedError { throw PeerCacheError.reporting(error, in: core) }
+            return try await LockedKeys(keys, of: untyped, mode, valueBytesMax: valueBytesMax, deadline: deadline)
+        } catch let error as any CodedError { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Waits for the transactions that are writing keys of a strict cache. In other caches the owner delays the read itself.
     package func waitToRead(_ keys: [[UInt8]]) async throws {
-        let core = cache
-        guard let voters = VoterLocks(core) else { return }
-        do { try await core.prepare() } catch { throw PeerCacheError.reporting(error, in: core) }
-        await voters.waitToRead(keys.map(core.key))
+        let untyped = cache
+        guard let voters = VoterLocks(untyped) else { return }
+        do { try await untyped.prepare() } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        await voters.waitToRead(keys.map(untyped.key))
     }
 
     /// Runs plain writes of a strict cache under the locks of their keys. In other caches the owner delays the writes itself.
@@ -72,28 +72,28 @@ extension ByteCache {
     /// An owner that is unreachable or runs a version without locks is not asked, because its keys cannot be locked either. The answer is
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
-        let core = cache
-        guard core.votes == nil, await validate(keys.map(core.key), since: stamp, core) else { return false }
+        let untyped = cache
+        guard untyped.votes == nil, await validate(keys.map(untyped.key), since: stamp, untyped) else { return false }
         // An owner that has just left cannot be asked, and a replica may have answered the read in its place.
-        return !core.writes.gate.hasChanged(since: stamp)
+        return !untyped.writes.gate.hasChanged(since: stamp)
     }
 
-    private func validate(_ keys: [HashedKey], since stamp: Stamp, _ core: UntypedCache) async -> Bool {
-        let routing = core.cluster.routing
+    private func validate(_ keys: [HashedKey], since stamp: Stamp, _ untyped: UntypedCache) async -> Bool {
+        let routing = untyped.cluster.routing
         guard let groups = KeyBatch.groupedByOwner(keys, routing) else { return true }
         return await withTaskGroup(of: Bool.self) { group in
             var isUnchanged = true
             for (owner, keys) in groups {
                 if owner == routing.me {
-                    isUnchanged = keys.allSatisfy { OwnerLocks(cache: core).isUnchanged($0, since: stamp) }
+                    isUnchanged = keys.allSatisfy { OwnerLocks(cache: untyped).isUnchanged($0, since: stamp) }
                     continue
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
                         // The command's deadline does not apply, because an owner that times out is assumed to have failed.
-                        let timeout = RequestTimeout(.nanoseconds(core.cluster.callTimeout))
-                        let message = core.message(.validate(since: stamp), body: batch.encoded)
-                        switch await core.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
+                        let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
+                        let message = untyped.message(.validate(since: stamp), body: batch.encoded)
+                        switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
                         case .rejected(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed): return false
                         default: return true
                         }
@@ -106,7 +106,7 @@ extension ByteCache {
 
     /// The synchronous form of ``areUnchanged(_:since:)``. It returns false if another peer owns one of the keys.
     package func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool {
-        let core = cache
-        return keys.allSatisfy { OwnerLocks(cache: core).isUnchanged(core.key($0), since: stamp) }
+        let untyped = cache
+        return keys.allSatisfy { OwnerLocks(cache: untyped).isUnchanged(untyped.key($0), since: stamp) }
     }
 }

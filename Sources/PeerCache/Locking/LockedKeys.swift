@@ -206,8 +206,8 @@ package struct LockedKeys: Sendable {
 
     /// Releases the remaining locks without waiting for a reply, because a lock also ends when its lease expires or its connection closes.
     /// - Parameter kept: The keys to leave locked, because their writes will release them.
-    package func release(except kept: Set<[UInt8]> = []) {
-        for (owner, keys) in requested { release(keys.subtracting(kept).map(cache.key), at: owner) }
+    package func release(except retained: Set<[UInt8]> = []) {
+        for (owner, keys) in requested { release(keys.subtracting(retained).map(cache.key), at: owner) }
     }
 
     private func release(_ keys: [HashedKey], at owner: PeerID) {
@@ -229,7 +229,7 @@ package struct LockedKeys: Sendable {
     ///   then calls ``writeWithoutLock(_:to:)``.
     /// - Throws: `.indeterminate` if the lock of a strict cache has expired, or the errors of any write.
     package func writeIfLocked(_ change: ByteCache.Change, to bytes: [UInt8], isOverwrite: Bool = false) async throws -> Bool {
-        guard var entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else {
+        guard var entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.held != nil) else {
             return true
         }
         let key = cache.key(bytes)
@@ -237,10 +237,10 @@ package struct LockedKeys: Sendable {
             try await PeerCacheError.converting { try await writeByQuorum(content, to: key) }
             return true
         }
-        if isOverwrite, kept.isEmpty { entry.version = VersionedValue.overwriteStamp }
+        if isOverwrite, preserved.isEmpty { entry.version = VersionedValue.overwriteStamp }
         guard
             try await PeerCacheError.converting({
-                try await writeLocked(content, keeping: kept, to: key, version: entry.version, at: owner)
+                try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
             })
         else {
             release([key], at: owner)
@@ -255,13 +255,15 @@ package struct LockedKeys: Sendable {
     /// This can wait for a takeover, which waits for the locks at other peers. So call it only after writing all keys that are still locked.
     /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
     package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
-        guard let entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else { return }
+        guard let entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.held != nil) else {
+            return
+        }
         func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
             // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
-            if found?.stamp == entry.held?.stamp { return (.write(content, preserving: kept), true) }
+            if found?.stamp == entry.held?.stamp { return (.write(content, preserving: preserved), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
             // If the new value was to inherit the old one's expiry, it has expired too and is not written.
-            return (kept.isEmpty ? .write(content) : .keep, true)
+            return (preserved.isEmpty ? .write(content) : .keep, true)
         }
         if try await Deadline.limit(to: writeDeadline, { try await PeerCacheError.converting { try await cache.change(bytes, decide) } }) {
             return
@@ -290,12 +292,12 @@ package struct LockedKeys: Sendable {
 
     /// Returns false if the owner has not acknowledged the write.
     private func writeLocked(
-        _ content: Content, keeping kept: UpdateAction.PreservedAttributes, to key: HashedKey, version: Stamp, at owner: PeerID
+        _ content: Content, keeping preserved: UpdateAction.PreservedAttributes, to key: HashedKey, version: Stamp, at owner: PeerID
     ) async throws -> Bool {
         let deadline = cluster.makeDeadline(at: writeDeadline)
         if owner == cluster.me {
             await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
-            guard let merged = key.withView({ cache.owner.inheritAttributes(content, keeping: kept, of: $0, seen: version) }) else {
+            guard let merged = key.withView({ cache.owner.inheritAttributes(content, keeping: preserved, of: $0, seen: version) }) else {
                 return false
             }
             let versioned = VersionedValue(found: nil, latestKnownStamp: version, updateLock: lock.token)
@@ -304,7 +306,7 @@ package struct LockedKeys: Sendable {
             ).status
             return status == .ok || status == .superseded
         }
-        let request = Request.compareAndSet(begun: cluster.now, expected: version, updateLock: lock.token, preserving: kept)
+        let request = Request.compareAndSet(begun: cluster.now, expected: version, updateLock: lock.token, preserving: preserved)
         switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline)) {
         case .written(let stamp, _): PrimaryBackupCache(cache: cache).acknowledged(key, stamp, by: owner)
         case .superseded(let stamp): cache.dropNear(key, below: stamp)

@@ -14,9 +14,9 @@ struct LoopProbe: Sendable {
         let now = ClusterClock.monotonicNanoseconds
         for loop in group.makeIterator() {
             let id = ObjectIdentifier(loop)
-            let pendingSince = pending.loops.withLock { asked -> Int64? in
-                if let before = asked[id] { return before }
-                asked[id] = now
+            let pendingSince = pending.loops.withLock { sentAt -> Int64? in
+                if let before = sentAt[id] { return before }
+                sentAt[id] = now
                 return nil
             }
             if let pendingSince {

@@ -26,8 +26,8 @@ final class PeerMetrics: Sendable {
     }
 
     /// Records a sample for the admin page. Called every ten seconds.
-    func recordSample(_ figures: PeerStatistics) {
-        recent.recordSample(figures)
+    func recordSample(_ stats: PeerStatistics) {
+        recent.recordSample(stats)
         redisPorts.sample()
     }
 

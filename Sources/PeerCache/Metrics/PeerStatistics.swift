@@ -33,7 +33,7 @@ struct PeerStatistics: Sendable {
 extension CachePeer {
     var statistics: PeerStatistics {
         let memory = engine.store.memory, transport = transport
-        var figures = PeerStatistics(
+        var stats = PeerStatistics(
             labels: metrics.labels, routing: cluster.routing, reasons: readiness.reasons, caches: engine.caches.all, memory: memory,
             missRatioEstimate: engine.store.missRatioEstimate(memory), slots: engine.replicator.counts,
             nonVotingSlots: voters.nonVotingSlotCount,
@@ -44,7 +44,7 @@ extension CachePeer {
             counts: transport.counts, links: cluster.directory.all(), plainConnections: cluster.directory.plainCount,
             healthScore: transport.healthScore, counters: cluster.counters, events: broadcast.counts, calls: cluster.callDurations,
             loopDelays: metrics.loops.delays.reading(.all))
-        figures.hitRatios = metrics.recent.hitRatios(figures)
-        return figures
+        stats.hitRatios = metrics.recent.hitRatios(stats)
+        return stats
     }
 }

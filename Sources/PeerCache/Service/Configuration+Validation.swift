@@ -60,8 +60,7 @@ extension CachePeerConfiguration {
         try check(isolationTimeout >= .zero && isolationTimeout <= .seconds(86_400), "isolationTimeout", isolationTimeout, "use 0...24 h")
         try check(leaveGrace >= .zero && leaveGrace <= .seconds(300), "leaveGrace", leaveGrace, "use 0...300 s")
 
-        try check(
-            handOverTimeout >= .zero && handOverTimeout <= .seconds(600), "handOverTimeout", handOverTimeout, "use 0...600 s")
+        try check(handOverTimeout >= .zero && handOverTimeout <= .seconds(600), "handOverTimeout", handOverTimeout, "use 0...600 s")
         try check(
             (64 << 10)...(16 << 30) ~= transferRate.bytes, "transferRate", "\(transferRate.bytes) bytes",
             "use 65536 bytes...16 GiB, for example .megabytes(32)")

@@ -17,7 +17,7 @@ extension Settings {
         let hasMark = text.unicodeScalars.first == SettingText.byteOrderMark
         let unmarked = hasMark ? String(text.unicodeScalars.dropFirst()) : text
         let secret = SettingText.trimmingWhitespace(byteOrderMark == .removed ? unmarked : text)
-        let defect: String? =
+        let problem: String? =
             switch secret {
             case "", String(SettingText.byteOrderMark): "is empty"
             case _ where secret.utf8.count < 16: "has \(secret.utf8.count) bytes"
@@ -27,8 +27,8 @@ extension Settings {
                     : secret.contains(where: \.isNewline) ? "has several lines" : "has white space in it"
             default: nil
             }
-        if let defect {
-            throw Self.configurationError("\(origin) \(defect); it needs 16 bytes or more without white space: openssl rand -hex 32")
+        if let problem {
+            throw Self.configurationError("\(origin) \(problem); it needs 16 bytes or more without white space: openssl rand -hex 32")
         }
         warnOfArtifacts(in: [byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)], at: origin)
         return secret

@@ -54,8 +54,7 @@ extension AdminPage {
                 .name(region.behindMilliseconds < 1_000 ? state : region.isReached ? delayText : "\(state), \(delayText)")
             )
         }
-        let own = AdminPage(
-            ClusterStatus(cluster: status.cluster, me: status.me, members: [member]), now: now)
+        let own = AdminPage(ClusterStatus(cluster: status.cluster, me: status.me, members: [member]), now: now)
         return (
             member.title,
             """

@@ -5,14 +5,14 @@ extension AdminPage {
     var redisClients: HTML {
         let ports = status.redisPorts
         guard !ports.isEmpty else { return .none }
-        let clients = ports.reduce(0) { $0 + $1.figures.clients }, commands = ports.reduce(0) { $0 + $1.figures.commandsPerSecond }
-        let busiest = ports.sorted { $0.figures.commandsPerSecond > $1.figures.commandsPerSecond }.prefix(Self.redisPortsShown)
+        let clients = ports.reduce(0) { $0 + $1.stats.clients }, commands = ports.reduce(0) { $0 + $1.stats.commandsPerSecond }
+        let busiest = ports.sorted { $0.stats.commandsPerSecond > $1.stats.commandsPerSecond }.prefix(Self.redisPortsShown)
         let note = busiest.count < ports.count ? " · the \(busiest.count) busiest of \(ports.count) peers" : ""
-        let rows = busiest.sorted { NaturalOrder($0.title) < NaturalOrder($1.title) }.map { id, title, figures -> HTML in
+        let rows = busiest.sorted { NaturalOrder($0.title) < NaturalOrder($1.title) }.map { id, title, stats -> HTML in
             """
             <tr><td>\(id.map { "<a href=\"/peers/\($0)\">\(HTML.name(title))</a>" as HTML } ?? .name(title))</td>
-            <td>\(figures.clients) <span class="soft">of \(figures.clientsMax)</span></td><td>\(NumberFormat.count(figures.commandsPerSecond))/s</td>
-            <td\(figures.refusedConnections > 0 ? " class=\"wrong\"" : HTML.none)>\(NumberFormat.count(figures.refusedConnections))</td></tr>
+            <td>\(stats.clients) <span class="soft">of \(stats.clientsMax)</span></td><td>\(NumberFormat.count(stats.commandsPerSecond))/s</td>
+            <td\(stats.refusedConnections > 0 ? " class=\"wrong\"" : HTML.none)>\(NumberFormat.count(stats.refusedConnections))</td></tr>
             """
         }
         return """
@@ -25,11 +25,11 @@ extension AdminPage {
 
 extension ClusterStatus {
     /// The peers that have a Redis port. A proxy is not a member, so it has no ID and appears only on its own page.
-    var redisPorts: [(id: String?, title: String, figures: PeerStatus.RedisClients)] {
-        var ports: [(id: String?, title: String, figures: PeerStatus.RedisClients)] = []
-        if let figures = observerRedisClients { ports.append((nil, "This proxy", figures)) }
+    var redisPorts: [(id: String?, title: String, stats: PeerStatus.RedisClients)] {
+        var ports: [(id: String?, title: String, stats: PeerStatus.RedisClients)] = []
+        if let stats = observerRedisClients { ports.append((nil, "This proxy", stats)) }
         for member in members {
-            if let figures = member.reported?.redisClients { ports.append((member.id, member.title, figures)) }
+            if let stats = member.reported?.redisClients { ports.append((member.id, member.title, stats)) }
         }
         return ports
     }

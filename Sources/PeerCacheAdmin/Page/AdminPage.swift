@@ -92,8 +92,8 @@ struct AdminPage: Sendable {
     private var peers: HTML {
         // List failed peers first and then sort by name, so that peers keep their positions between refreshes.
         let shown = (status.unreplacedDead + status.present).map { member in
-            (member: member, place: (member.level == .wrong ? 0 : 1, NaturalOrder(member.title)))
-        }.sorted { $0.place < $1.place }.map(\.member)
+            (member: member, sortKey: (member.level == .wrong ? 0 : 1, NaturalOrder(member.title)))
+        }.sorted { $0.sortKey < $1.sortKey }.map(\.member)
         let left = status.members.count { $0.status == .left }
         let note = left > 0 ? ", \(left) left in the last ten minutes" : ""
         return """

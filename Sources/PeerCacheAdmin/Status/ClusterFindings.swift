@@ -147,7 +147,7 @@ extension ClusterStatus {
                     "The event loops are blocked or the CPU is saturated on \(Self.list(slow.map(\.title))).",
                     remedy: "Check for blocking calls and CPU limits."))
         }
-        let refusing = redisPorts.filter { $0.figures.refusedConnections > 0 }
+        let refusing = redisPorts.filter { $0.stats.refusedConnections > 0 }
         if !refusing.isEmpty {
             found.append(
                 .wrong(

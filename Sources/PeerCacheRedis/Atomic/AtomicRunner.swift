@@ -172,18 +172,18 @@ struct AtomicRunner {
         let watched = Set(command.watched?.keys ?? [])
         let order: [DatabaseKey] = keys.filter { !watched.contains($0) } + keys.filter { watched.contains($0) }
         var states: [DatabaseKey: KeyState] = [:]
-        func record(_ held: StoredValue?, of key: DatabaseKey) throws(Interruption) {
-            if command.watched?.hasChanged(key, KeyVersion(held)) == true { throw .aborted(.nullList) }
-            states[key] = KeyState(held, server.limits)
+        func record(_ stored: StoredValue?, of key: DatabaseKey) throws(Interruption) {
+            if command.watched?.hasChanged(key, KeyVersion(stored)) == true { throw .aborted(.nullList) }
+            states[key] = KeyState(stored, server.limits)
         }
         for key in keys { try record(try await server.store(key.database).change(key.bytes) { (.keep, $0) }, of: key) }
         var outcome = try evaluate(states), pending = order, written: Set<DatabaseKey> = []
         while let key = pending.popLast() {
             if written.contains(key) || outcome.space.change(of: key) == .keep { continue }
             do {
-                try await server.store(key.database).changeOrRemove(key.bytes) { held in
-                    if held?.stamp != states[key]?.stamp {
-                        try record(held, of: key)
+                try await server.store(key.database).changeOrRemove(key.bytes) { stored in
+                    if stored?.stamp != states[key]?.stamp {
+                        try record(stored, of: key)
                         (outcome, pending) = (try evaluate(states), order)
                     }
                     return (outcome.space.change(of: key), ())

@@ -7,7 +7,7 @@ enum KeyVersion: Sendable {
     /// The stamp of the key's last removal, which detects a key that was created and deleted again. It is nil if the owner reports none.
     case absent(Stamp?)
 
-    init(_ held: StoredValue?) { self = held.map { .present($0.stamp) } ?? .absent(nil) }
+    init(_ stored: StoredValue?) { self = stored.map { .present($0.stamp) } ?? .absent(nil) }
 
     init(_ entry: LockedEntry) { self = entry.held.map { .present($0.stamp) } ?? .absent(entry.version) }
 

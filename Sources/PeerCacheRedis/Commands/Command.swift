@@ -95,9 +95,9 @@ struct CommandTable: Sendable {
     private init(_ commands: [Command]) {
         self.commands = commands
         for (index, command) in commands.enumerated() {
-            var place = command.nameBytes.withUnsafeBytes(Self.bucketIndex)
-            while buckets[place] != 0 { place = (place + 1) & 255 }
-            buckets[place] = UInt8(index + 1)
+            var bucket = command.nameBytes.withUnsafeBytes(Self.bucketIndex)
+            while buckets[bucket] != 0 { bucket = (bucket + 1) & 255 }
+            buckets[bucket] = UInt8(index + 1)
         }
     }
 
@@ -109,11 +109,11 @@ struct CommandTable: Sendable {
 
     func index(_ name: UnsafeRawBufferPointer) -> Int? {
         guard 1...32 ~= name.count else { return nil }
-        var place = Self.bucketIndex(name)
-        while buckets[place] != 0 {
-            let index = Int(buckets[place]) - 1, known = commands[index].nameBytes
+        var bucket = Self.bucketIndex(name)
+        while buckets[bucket] != 0 {
+            let index = Int(buckets[bucket]) - 1, known = commands[index].nameBytes
             if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.upper(name[$0]) }) { return index }
-            place = (place + 1) & 255
+            bucket = (bucket + 1) & 255
         }
         return nil
     }

@@ -23,10 +23,10 @@ enum Expiry {
         _ arguments: Arguments, at index: Int, _ unit: Unit, isAbsolute: Bool = false, _ command: String
     ) throws(CommandError) -> Duration {
         guard let number = arguments.integer(index) else { throw .notInteger }
-        guard number > 0, let life = ttl(number, unit, isAbsolute: isAbsolute) else {
+        guard number > 0, let duration = ttl(number, unit, isAbsolute: isAbsolute) else {
             throw CommandError("ERR invalid expire time in '\(command)' command")
         }
-        return life
+        return duration
     }
 
     /// Parses `EX`, `PX`, `EXAT` or `PXAT` and its number, and leaves `index` on the number. Returns nil for any other argument.

@@ -7,7 +7,7 @@ struct Glob: Sendable {
         func matches(_ byte: UInt8) -> Bool {
             switch self {
             case .any, .one: true
-            case .byte(let own): own == byte
+            case .byte(let expected): expected == byte
             case .set(let ranges, let isExcluded): ranges.contains { $0.contains(byte) } != isExcluded
             }
         }
@@ -66,25 +66,25 @@ struct Glob: Sendable {
     /// - Parameter steps: The remaining comparison budget. If it is negative on return, the budget ran out and the result is meaningless.
     func matches(_ key: [UInt8], _ steps: inout Int) -> Bool {
         if matchesAll { return true }
-        var part = 0, place = 0, star: (part: Int, place: Int)?
-        while place < key.count {
+        var part = 0, position = 0, star: (part: Int, position: Int)?
+        while position < key.count {
             steps -= 1
             if steps < 0 { return false }
             if part < parts.count {
                 if case .any = parts[part] {
-                    star = (part, place)
+                    star = (part, position)
                     part += 1
                     continue
                 }
-                if parts[part].matches(key[place]) {
+                if parts[part].matches(key[position]) {
                     part += 1
-                    place += 1
+                    position += 1
                     continue
                 }
             }
             guard let last = star else { return false }
-            star = (last.part, last.place + 1)
-            (part, place) = (last.part + 1, last.place + 1)
+            star = (last.part, last.position + 1)
+            (part, position) = (last.part + 1, last.position + 1)
         }
         return parts[part...].allSatisfy { if case .any = $0 { true } else { false } }
     }

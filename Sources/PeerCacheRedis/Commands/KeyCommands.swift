@@ -122,7 +122,7 @@ extension Command {
 
     private static func expire(_ arguments: Arguments, _ unit: Expiry.Unit, isAbsolute: Bool) throws(CommandError) -> KeyPlan {
         guard let number = arguments.integer(2) else { throw .notInteger }
-        guard let life = Expiry.ttl(number, unit, isAbsolute: isAbsolute) else {
+        guard let ttl = Expiry.ttl(number, unit, isAbsolute: isAbsolute) else {
             throw CommandError("ERR invalid expire time in '\(arguments.text(0).lowercased())' command")
         }
         var conditions: Set<Expiry.Condition> = []
@@ -139,8 +139,8 @@ extension Command {
             throw CommandError("ERR GT and LT options at the same time are not compatible")
         }
         return KeyPlan.change(arguments.array(1)) { [conditions] state throws(CommandError) in
-            guard state.exists, conditions.allSatisfy({ $0.allows(life, insteadOf: state.explicitTTL) }) else { return .integer(0) }
-            state.expire(after: life)
+            guard state.exists, conditions.allSatisfy({ $0.allows(ttl, insteadOf: state.explicitTTL) }) else { return .integer(0) }
+            state.expire(after: ttl)
             return .integer(1)
         }
     }

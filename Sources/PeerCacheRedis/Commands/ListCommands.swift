@@ -72,8 +72,8 @@ extension Command {
     private static func lindex(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard let index = arguments.integer(2) else { throw .notInteger }
         return read(arguments) { list in
-            let place = index < 0 ? Int64(list.count) + index : index
-            return list.indices.contains(Int(place)) ? .bytes(list[Int(place)]) : .null
+            let position = index < 0 ? Int64(list.count) + index : index
+            return list.indices.contains(Int(position)) ? .bytes(list[Int(position)]) : .null
         }
     }
 
@@ -145,10 +145,10 @@ struct IndexRange: Sendable {
     }
 
     func of(_ count: Int) -> Range<Int> {
-        func place(_ index: Int64) -> Int {
+        func position(_ index: Int64) -> Int {
             Int(max(0, min(Int64(count), index < 0 ? Int64(count) + max(index, -Int64(count) - 1) : index)))
         }
-        let start = place(first), end = last < -Int64(count) ? 0 : min(count, place(last) + 1)
+        let start = position(first), end = last < -Int64(count) ? 0 : min(count, position(last) + 1)
         return start..<max(start, end)
     }
 }

@@ -133,7 +133,7 @@ enum Score {
 private struct SortedRange: Sendable {
     private var isReversed: Bool
     /// The score bounds, or nil if the range is by rank.
-    private var scores: (low: Double, isLowOut: Bool, high: Double, isHighOut: Bool)?
+    private var scores: (low: Double, excludesLow: Bool, high: Double, excludesHigh: Bool)?
     private var part: IndexRange?
     private var offset = 0
     private var count = Int.max
@@ -181,8 +181,8 @@ private struct SortedRange: Sendable {
         var found = set.fields.map { (field: $0, score: Score.of($0.value)) }
         if let scores {
             found.removeAll { _, score in
-                score < scores.low || score > scores.high || scores.isLowOut && score == scores.low
-                    || scores.isHighOut && score == scores.high
+                score < scores.low || score > scores.high || scores.excludesLow && score == scores.low
+                    || scores.excludesHigh && score == scores.high
             }
         }
         found.sort { one, other in

@@ -64,10 +64,10 @@ final class CacheStore: KeyStore {
     }
 
     private func translate<Result>(
-        _ held: ByteCache.Entry?, _ decide: (StoredValue?) throws -> (KeyChange, Result)
+        _ entry: ByteCache.Entry?, _ decide: (StoredValue?) throws -> (KeyChange, Result)
     ) rethrows -> (ByteCache.Change, Result) {
-        let value = held.map { expiry.value($0, readAt: cache.now) }, (change, result) = try decide(value)
-        return (expiry.change(change, of: held, hasDefaultTTL: value?.hasDefaultTTL ?? false), result)
+        let value = entry.map { expiry.value($0, readAt: cache.now) }, (change, result) = try decide(value)
+        return (expiry.change(change, of: entry, hasDefaultTTL: value?.hasDefaultTTL ?? false), result)
     }
 
     var isStrict: Bool { cache.isStrict }
@@ -118,8 +118,8 @@ private struct CacheLocks: KeyLocks {
 
     subscript(key: [UInt8]) -> LockedEntry {
         guard let entry = keys.entries[key] else { return LockedEntry() }
-        let held = entry.held.map { expiry.value($0, readAt: entry.readAt) }
-        return LockedEntry(held: held, version: entry.version, valueBytesMax: entry.valueBytesMax)
+        let stored = entry.held.map { expiry.value($0, readAt: entry.readAt) }
+        return LockedEntry(held: stored, version: entry.version, valueBytesMax: entry.valueBytesMax)
     }
 
     func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
@@ -136,5 +136,5 @@ private struct CacheLocks: KeyLocks {
 
     func countReads() { keys.countReads() }
 
-    func release(except kept: Set<[UInt8]>) { keys.release(except: kept) }
+    func release(except retained: Set<[UInt8]>) { keys.release(except: retained) }
 }

@@ -55,8 +55,8 @@ final class ChangeQueue: Sendable {
             defer { promoteNextLeader(lane, followers) }
             do {
                 let bodies = [body] + followers.map(\.body)
-                func decide(_ held: StoredValue?) -> (KeyChange, [[Reply]]) {
-                    var state = KeyState(held, limits), replies: [[Reply]] = []
+                func decide(_ stored: StoredValue?) -> (KeyChange, [[Reply]]) {
+                    var state = KeyState(stored, limits), replies: [[Reply]] = []
                     let end = ClusterClock.monotonicNanoseconds + Self.nanosecondsMax
                     for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < end { replies.append(body(&state)) }
                     return (state.change, replies)

@@ -35,11 +35,11 @@ struct ExpiryPolicy: Sendable {
     }
 
     /// Converts a cache entry for clients. `readAt` is the cluster time of the read, and is only evaluated if there is a default TTL.
-    func value(_ held: ByteCache.Entry, readAt: @autoclosure () -> Stamp) -> StoredValue {
-        var value = StoredValue(value: held.value, ttl: nil, stamp: held.stamp)
-        guard let left = held.ttl else { return value }
-        if let defaultTTL, held.tags.isEmpty {
-            let lifetime = left + .milliseconds(Int64(readAt().milliseconds) - Int64(held.stamp.milliseconds))
+    func value(_ entry: ByteCache.Entry, readAt: @autoclosure () -> Stamp) -> StoredValue {
+        var value = StoredValue(value: entry.value, ttl: nil, stamp: entry.stamp)
+        guard let left = entry.ttl else { return value }
+        if let defaultTTL, entry.tags.isEmpty {
+            let lifetime = left + .milliseconds(Int64(readAt().milliseconds) - Int64(entry.stamp.milliseconds))
             let excess = lifetime - defaultTTL - defaultPadding
             value.hasDefaultTTL = excess > .zero - Self.tick && excess <= Self.delayMax
         }
@@ -50,7 +50,7 @@ struct ExpiryPolicy: Sendable {
     /// Converts a command's change to the change to apply to the cache.
     /// - Parameter held: The entry that is being replaced.
     /// - Parameter hasDefaultTTL: Whether ``value(_:readAt:)`` found that entry to have the default TTL.
-    func change(_ change: KeyChange, of held: ByteCache.Entry?, hasDefaultTTL: Bool) -> ByteCache.Change {
+    func change(_ change: KeyChange, of entry: ByteCache.Entry?, hasDefaultTTL: Bool) -> ByteCache.Change {
         switch change {
         case .keep: return .keep
         case .remove: return .remove
@@ -60,10 +60,10 @@ struct ExpiryPolicy: Sendable {
             return .store(value, ttl: ttl, tags: tags)
         case .replace(let value):
             if hasDefaultTTL { return .store(value, ttl: stored(nil).ttl) }
-            guard defaultTTL != nil, let held, let left = held.ttl else { return .replace(value) }
+            guard defaultTTL != nil, let entry, let left = entry.ttl else { return .replace(value) }
             // The new stamp shortens the lifetime to the remaining time, so the value may have to gain or lose the tag.
-            if resemblesDefault(left) { return held.tags.isEmpty ? .store(value, ttl: left, tags: Self.explicitTag) : .replace(value) }
-            return held.tags == Self.explicitTag ? .store(value, ttl: left) : .replace(value)
+            if resemblesDefault(left) { return entry.tags.isEmpty ? .store(value, ttl: left, tags: Self.explicitTag) : .replace(value) }
+            return entry.tags == Self.explicitTag ? .store(value, ttl: left) : .replace(value)
         }
     }
 

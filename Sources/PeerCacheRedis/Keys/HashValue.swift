@@ -26,15 +26,15 @@ struct HashValue: Sendable {
     /// Builds the name index. Call this before looking up many fields.
     mutating func index() {
         guard indexByName.isEmpty else { return }
-        for (place, field) in fields.enumerated() { indexByName[field.name] = place }
+        for (position, field) in fields.enumerated() { indexByName[field.name] = position }
     }
 
     /// Sets a field and returns whether it is new.
     mutating func set(_ name: ByteBuffer, _ value: ByteBuffer) -> Bool {
         isChanged = true
         index()
-        if let place = indexByName[name] {
-            fields[place].value = value
+        if let position = indexByName[name] {
+            fields[position].value = value
             return false
         }
         indexByName[name] = fields.count

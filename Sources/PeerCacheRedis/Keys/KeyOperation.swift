@@ -18,9 +18,9 @@ struct KeyState {
     /// Whether the key is exempt from the database's default TTL.
     private var isPersistent: Bool
 
-    init(_ held: StoredValue?, _ limits: ServerLimits = .init()) {
-        (value, ttl, stamp, keepsExpiry, self.limits) = (held?.value, held?.ttl, held?.stamp, held != nil, limits)
-        (hasDefaultTTL, isPersistent) = (held?.hasDefaultTTL ?? false, held != nil && held?.ttl == nil)
+    init(_ stored: StoredValue?, _ limits: ServerLimits = .init()) {
+        (value, ttl, stamp, keepsExpiry, self.limits) = (stored?.value, stored?.ttl, stored?.stamp, stored != nil, limits)
+        (hasDefaultTTL, isPersistent) = (stored?.hasDefaultTTL ?? false, stored != nil && stored?.ttl == nil)
     }
 
     var exists: Bool { value != nil }

@@ -27,7 +27,7 @@ struct KeyRunner: Sendable {
     private static let readMax = 1024
     private static let collectionBytesNowMax = 4 << 10
 
-    private func state(_ held: StoredValue?) -> KeyState { KeyState(held, limits) }
+    private func state(_ stored: StoredValue?) -> KeyState { KeyState(stored, limits) }
 
     /// Runs a read-only step on a value that has been fetched, or on a missing key if the value is nil.
     private func reply(to step: KeyStep, value: ByteBuffer?) -> Reply {
@@ -91,8 +91,8 @@ struct KeyRunner: Sendable {
             return reply(to: step, value: value)
         case .store, .remove, .change, .readTTL:
             do {
-                return try store.changeNow(step.key) { held in
-                    var state = state(held)
+                return try store.changeNow(step.key) { stored in
+                    var state = state(stored)
                     let reply = step.operation.run(&state)
                     return (state.change, reply)
                 }
@@ -213,8 +213,7 @@ struct KeyRunner: Sendable {
                 replies[index] = failure ?? reply(to: steps[index], value: value)
                 bytes += replies[index]?.byteCount ?? 0
                 guard bytes <= limits.replyBytesMax else {
-                    let error = Reply.error(
-                        "ERR the values exceed \(limits.replyBytesMax) bytes in total. Request fewer keys at a time")
+                    let error = Reply.error("ERR the values exceed \(limits.replyBytesMax) bytes in total. Request fewer keys at a time")
                     for index in open { replies[index] = error }
                     return
                 }
@@ -225,14 +224,14 @@ struct KeyRunner: Sendable {
     }
 
     private func change(_ open: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        var places: [[UInt8]: Int] = [:], groups: [[Int]] = []
+        var groupIndices: [[UInt8]: Int] = [:], groups: [[Int]] = []
         for index in open {
-            let place = places[steps[index].key, default: groups.count]
-            if place == groups.count {
-                places[steps[index].key] = place
+            let groupIndex = groupIndices[steps[index].key, default: groups.count]
+            if groupIndex == groups.count {
+                groupIndices[steps[index].key] = groupIndex
                 groups.append([])
             }
-            groups[place].append(index)
+            groups[groupIndex].append(index)
         }
         let totalBytes = ReplyBytes()
         await withTaskGroup(of: ([Int], [Reply]).self) { tasks in
@@ -258,11 +257,11 @@ struct KeyRunner: Sendable {
                 return [.ok]
             }
             if steps.allSatisfy(\.operation.isRead) {
-                var held: StoredValue?
-                do { held = try await store.get(key) } catch {
+                var stored: StoredValue?
+                do { stored = try await store.get(key) } catch {
                     if let failure = errorReplyOrMiss(error) { return steps.map { _ in failure } }
                 }
-                var state = state(held)
+                var state = state(stored)
                 return totalBytes.run(steps, &state, keyBytes)
             }
             return try await changes.change(key, in: store, limits) { state in totalBytes.run(steps, &state, keyBytes) }

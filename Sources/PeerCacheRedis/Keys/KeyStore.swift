@@ -54,7 +54,7 @@ protocol KeyLocks: Sendable {
     /// Counts each key as a hit or a miss in the cache's statistics.
     func countReads()
     /// Releases all locks except those on the `kept` keys, which are released when they are written.
-    func release(except kept: Set<[UInt8]>)
+    func release(except retained: Set<[UInt8]>)
 }
 
 /// The cache operations on which the Redis commands are built. ``CacheStore`` implements them for a peer, and tests use an in-memory store.
@@ -117,15 +117,15 @@ extension KeyStore {
     /// Like ``change(_:_:)``, but if the key's owner rejects the value as too large, removes the old value as this peer would. The owner
     /// may have a lower size limit than this peer.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
-        var staysWhenFull = false
+        var keepsOnOverflow = false
         do {
-            return try await change(key) { held in
-                let (change, result) = try decide(held)
-                staysWhenFull = change.value.flatMap { CollectionValue(of: $0) }?.keepsElementsOnOverflow ?? false
+            return try await change(key) { stored in
+                let (change, result) = try decide(stored)
+                keepsOnOverflow = change.value.flatMap { CollectionValue(of: $0) }?.keepsElementsOnOverflow ?? false
                 return (change, result)
             }
         } catch let error as PeerCacheError where error.code == .valueTooLarge {
-            if !staysWhenFull { try? await change(key) { _ in (.remove, ()) } }
+            if !keepsOnOverflow { try? await change(key) { _ in (.remove, ()) } }
             throw error
         }
     }

@@ -42,10 +42,10 @@ package struct Arguments: Sendable {
     package func byteCount(_ index: Int) -> Int { ranges[index].count }
 
     func withBytes<Result>(_ index: Int, _ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
-        let place = ranges[index]
+        let range = ranges[index]
         return try bytes.withUnsafeReadableBytes { bytes in
-            guard place.start >= 0 else { return try body(UnsafeRawBufferPointer(start: nil, count: 0)) }
-            return try body(UnsafeRawBufferPointer(rebasing: bytes[place.start..<place.start + place.count]))
+            guard range.start >= 0 else { return try body(UnsafeRawBufferPointer(start: nil, count: 0)) }
+            return try body(UnsafeRawBufferPointer(rebasing: bytes[range.start..<range.start + range.count]))
         }
     }
 
@@ -54,9 +54,9 @@ package struct Arguments: Sendable {
 
     /// Returns an argument as a slice that shares storage with the input buffer.
     func buffer(_ index: Int) -> ByteBuffer {
-        let place = ranges[index]
-        guard place.start >= 0 else { return ByteBuffer() }
-        return bytes.getSlice(at: bytes.readerIndex + place.start, length: place.count) ?? ByteBuffer()
+        let range = ranges[index]
+        guard range.start >= 0 else { return ByteBuffer() }
+        return bytes.getSlice(at: bytes.readerIndex + range.start, length: range.count) ?? ByteBuffer()
     }
 
     func text(_ index: Int) -> String { withBytes(index) { String(decoding: $0, as: UTF8.self) } }
@@ -65,7 +65,7 @@ package struct Arguments: Sendable {
     func has(_ word: StaticString, at index: Int) -> Bool {
         withBytes(index) { bytes in
             guard bytes.count == word.utf8CodeUnitCount else { return false }
-            for (place, byte) in bytes.enumerated() where Self.upper(byte) != word.utf8Start[place] { return false }
+            for (offset, byte) in bytes.enumerated() where Self.upper(byte) != word.utf8Start[offset] { return false }
             return true
         }
     }
@@ -82,10 +82,10 @@ package struct Arguments: Sendable {
         var number: Int64 = 0
         for byte in digits {
             guard 0x30...0x39 ~= byte else { return nil }
-            let (tens, isTooLarge) = number.multipliedReportingOverflow(by: 10)
+            let (product, productOverflows) = number.multipliedReportingOverflow(by: 10)
             let digit = Int64(byte - 0x30)
-            let (sum, isTooMuch) = isNegative ? tens.subtractingReportingOverflow(digit) : tens.addingReportingOverflow(digit)
-            if isTooLarge || isTooMuch { return nil }
+            let (sum, sumOverflows) = isNegative ? product.subtractingReportingOverflow(digit) : product.addingReportingOverflow(digit)
+            if productOverflows || sumOverflows { return nil }
             number = sum
         }
         return number

@@ -158,7 +158,7 @@ package struct RespParser: Sendable {
 
     /// Parses the number that follows the type byte at `position` and advances past it. Returns nil if the line is incomplete.
     private mutating func number(_ input: ByteBuffer, _ failure: String) throws(ProtocolError) -> Int? {
-        enum Found { case number(Int, end: Int), unfinished, wrong }
+        enum Found { case number(Int, end: Int), incomplete, invalid }
         let found: Found = input.withUnsafeReadableBytes { bytes in
             var index = position + 1, number = 0, isNegative = false
             let end = min(bytes.count, position + Self.headerBytesMax), first = index
@@ -169,21 +169,21 @@ package struct RespParser: Sendable {
                 } else if byte == UInt8(ascii: "-"), index == first {
                     isNegative = true
                 } else if byte == 0x0D, index > first + (isNegative ? 1 : 0) {
-                    guard index + 1 < bytes.count else { return .unfinished }
-                    return bytes[index + 1] == 0x0A ? .number(isNegative ? -number : number, end: index + 2) : .wrong
+                    guard index + 1 < bytes.count else { return .incomplete }
+                    return bytes[index + 1] == 0x0A ? .number(isNegative ? -number : number, end: index + 2) : .invalid
                 } else {
-                    return .wrong
+                    return .invalid
                 }
                 index += 1
             }
-            return end == bytes.count ? .unfinished : .wrong
+            return end == bytes.count ? .incomplete : .invalid
         }
         switch found {
         case .number(let number, let end) where number < 1 << 31:
             position = end
             return number
-        case .unfinished: return nil
-        case .number, .wrong: throw ProtocolError(reason: failure)
+        case .incomplete: return nil
+        case .number, .invalid: throw ProtocolError(reason: failure)
         }
     }
 

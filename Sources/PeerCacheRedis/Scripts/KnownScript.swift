@@ -16,14 +16,14 @@ struct KnownScript: Sendable {
 
     static func find(_ text: [UInt8]) -> KnownScript? {
         guard text.count <= textBytesMax else { return nil }
-        let essence = normalizedSource(of: text)
-        return all.first { $0.normalizedSource == essence }
+        let normalized = normalizedSource(of: text)
+        return all.first { $0.normalizedSource == normalized }
     }
 
     /// Normalizes the details in which libraries differ: case, whitespace, quote style, comments, and whether `return 0` is in an `else`
     /// branch or follows the `end`.
     static func normalizedSource(of text: [UInt8]) -> [UInt8] {
-        var essence: [UInt8] = [], rest = text[...]
+        var result: [UInt8] = [], rest = text[...]
         while let byte = rest.popFirst() {
             switch byte {
             case UInt8(ascii: "-") where rest.first == byte:
@@ -31,13 +31,13 @@ struct KnownScript: Sendable {
                 while let next = rest.popFirst(), isBlock ? !(next == UInt8(ascii: "]") && rest.first == next) : next != 0x0A {}
                 if isBlock { _ = rest.popFirst() }
             case 0x09...0x0D, 0x20, UInt8(ascii: ";"): break
-            case UInt8(ascii: "\""): essence.append(UInt8(ascii: "'"))
-            case 0x41...0x5A: essence.append(byte | 0x20)
-            default: essence.append(byte)
+            case UInt8(ascii: "\""): result.append(UInt8(ascii: "'"))
+            case 0x41...0x5A: result.append(byte | 0x20)
+            default: result.append(byte)
             }
         }
         let ending = Array("elsereturn0end".utf8)
-        return essence.suffix(ending.count).elementsEqual(ending) ? essence.dropLast(ending.count) + Array("endreturn0".utf8) : essence
+        return result.suffix(ending.count).elementsEqual(ending) ? result.dropLast(ending.count) + Array("endreturn0".utf8) : result
     }
 
     private static let all: [KnownScript] = [
@@ -101,8 +101,8 @@ struct KnownScript: Sendable {
     }
 
     private static func ttl(_ argument: ByteBuffer, _ unit: Expiry.Unit) throws(CommandError) -> Duration {
-        guard let life = Expiry.ttl(try number(argument), unit) else { throw .notInteger }
-        return life
+        guard let duration = Expiry.ttl(try number(argument), unit) else { throw .notInteger }
+        return duration
     }
 
     private static func removeIfEqual(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
@@ -114,9 +114,9 @@ struct KnownScript: Sendable {
 
     private static func expireIfEqual(_ unit: Expiry.Unit) -> @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation {
         { arguments throws(CommandError) -> KeyOperation in
-            let life = try ttl(arguments[1], unit)
+            let duration = try ttl(arguments[1], unit)
             return ifEqual(arguments[0]) { state in
-                state.expire(after: life)
+                state.expire(after: duration)
                 return .integer(1)
             }
         }
@@ -124,27 +124,27 @@ struct KnownScript: Sendable {
 
     /// Adds to a lock's remaining TTL, or replaces the TTL if the third argument is not 0.
     private static func extend(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let more = try ttl(arguments[1], .milliseconds), replaces = arguments[2] != ByteBuffer(string: "0")
+        let extra = try ttl(arguments[1], .milliseconds), replaces = arguments[2] != ByteBuffer(string: "0")
         return ifEqual(arguments[0]) { state in
             guard let left = state.ttl else { return .integer(0) }
-            let life = replaces ? more : left + more
-            if life > .zero { state.expire(after: life) }
+            let duration = replaces ? extra : left + extra
+            if duration > .zero { state.expire(after: duration) }
             return .integer(1)
         }
     }
 
     private static func reacquire(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let life = try ttl(arguments[1], .milliseconds)
+        let duration = try ttl(arguments[1], .milliseconds)
         return ifEqual(arguments[0]) { state in
-            if life > .zero { state.expire(after: life) }
+            if duration > .zero { state.expire(after: duration) }
             return .integer(1)
         }
     }
 
     private static func addForSeconds(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let life = try ttl(arguments[1], .seconds)
-        guard life > .zero else { throw CommandError("ERR invalid expire time in 'setex' command") }
-        return .storeIfAbsent(arguments[0], ttl: life, isNew: .ok, else: .null)
+        let duration = try ttl(arguments[1], .seconds)
+        guard duration > .zero else { throw CommandError("ERR invalid expire time in 'setex' command") }
+        return .storeIfAbsent(arguments[0], ttl: duration, isNew: .ok, else: .null)
     }
 
     private static func add(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation { .add(try number(arguments[0])) }
@@ -156,12 +156,12 @@ struct KnownScript: Sendable {
 
     /// Stores a .NET cache entry as a hash with three fields. The TTL is in seconds, and -1 keeps the current expiry.
     private static func setCacheEntry(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let seconds = try number(arguments[2]), life = try ttl(arguments[2], .seconds)
+        let seconds = try number(arguments[2]), duration = try ttl(arguments[2], .seconds)
         let fields = zip(["absexp", "sldexp", "data"], [arguments[0], arguments[1], arguments[3]]).map { (ByteBuffer(string: $0), $1) }
         return .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)
             for (name, value) in fields { _ = hash.set(name, value) }
-            if seconds == -1 { state.replace(hash.bytes) } else { state.store(hash.bytes, ttl: life) }
+            if seconds == -1 { state.replace(hash.bytes) } else { state.store(hash.bytes, ttl: duration) }
             return .integer(1)
         }
     }
