@@ -133,7 +133,7 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                 "products", reads: about(38_000), near: 0.42, loads: 0.031, entries: Int(about(90_000)), size: 1100)
             let sessions = PeerStatus.Cache.sample(
                 "sessions", reads: about(12_000), near: 0, loads: 0, entries: Int(about(18_000)), size: 260)
-            let told = PeerStatus(
+            let reported = PeerStatus(
                 id: id, name: "web-\(index + 1)", zone: zone, address: address, seconds: 96_000, reasons: [], digest: "1f00c4d2a9b37e55",
                 digestSeconds: 5400, ownedSlots: Slot.count / count, unsettled: 0, owed: 0, dirty: 0, silent: 0,
                 storeBytes: Int(about(105)) << 20, storeLimit: 192 << 20, entries: users.entries + products.entries + sessions.entries,
@@ -147,8 +147,8 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                     },
                 readTrend: (0..<60).map { UInt64(about(23_000 + 60 * Double($0))) }, loadTrend: (0..<60).map { _ in UInt64(about(360)) })
             return ClusterStatus.Member(
-                id: id, name: told.name, address: address, zone: zone, status: .alive, seconds: 96_000, ownedSlots: told.ownedSlots,
-                reported: told)
+                id: id, name: reported.name, address: address, zone: zone, status: .alive, seconds: 96_000, ownedSlots: reported.ownedSlots,
+                reported: reported)
         }
         return ClusterStatus(cluster: "shop", me: members[0].id, members: members)
     }

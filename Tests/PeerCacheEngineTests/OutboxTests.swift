@@ -131,9 +131,9 @@ import PeerCacheTestTraits
             let connects = [link.beginConnecting(at: now), link.beginConnecting(at: now)]
             #expect(connects == [true, false])
             link.failed(at: now, jitter: 0.999)
-            let began = now
+            let start = now
             while !link.beginConnecting(at: now) { now += second / 100 }
-            backoffs.append(now - began)
+            backoffs.append(now - start)
             // A brief connection does not reset the backoff.
             link.connected(at: now)
             #expect(link.isUp && link.connectingSince == nil)

@@ -71,12 +71,12 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            let (core, hash) = (peers[0].cluster, new.untyped.hash)
-            let key = try #require((0..<100).first { core.table.routing.owner(hash($0.keyBytes)) == core.me })
+            let (cluster, hash) = (peers[0].cluster, new.untyped.hash)
+            let key = try #require((0..<100).first { cluster.table.routing.owner(hash($0.keyBytes)) == cluster.me })
             try await new.set(key, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
             #expect(peers[1].snapshot().slotsUnsettled == 0)
-            let ackedKey = try #require((0..<100).first { core.table.routing.owner(acked.untyped.hash($0.keyBytes)) == core.me })
+            let ackedKey = try #require((0..<100).first { cluster.table.routing.owner(acked.untyped.hash($0.keyBytes)) == cluster.me })
             try await acked.set(ackedKey, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
             #expect(peers[1].snapshot().slotsUnsettled == 0)
@@ -100,9 +100,9 @@ import PeerCacheTestTraits
         init(address: String) { self.address = address }
 
         func peers() async throws -> [String] {
-            let count = callCount.withLock { asked in
-                asked += 1
-                return asked
+            let count = callCount.withLock { calls in
+                calls += 1
+                return calls
             }
             if count == 1 { throw POSIXError(.ECONNREFUSED) }
             return ["nothing of the kind", address]

@@ -73,22 +73,22 @@ import PeerCacheTestTraits
         ("max-age=1, must-revalidate, stale-if-error=5", 0, 0), ("s-maxage=1", 0, 0), ("max-age=1, stale-while-revalidate=0", 0, 100),
     ])
     func staleWindowsFollowDirectivesUpToStaleFor(control: String, stale: UInt64, error: UInt64) throws {
-        let terms = try #require(try terms(control))
-        #expect(terms.staleWhileRevalidateMilliseconds == stale * 1000 && terms.staleIfErrorMilliseconds == error * 1000)
+        let parsed = try #require(try terms(control))
+        #expect(parsed.staleWhileRevalidateMilliseconds == stale * 1000 && parsed.staleIfErrorMilliseconds == error * 1000)
     }
 
     @Test func codecRoundTripsEveryEntryKind() throws {
-        let terms = CachePolicy(
+        let policy = CachePolicy(
             audience: .withoutAuthorization, freshMilliseconds: 1, staleWhileRevalidateMilliseconds: 2, staleIfErrorMilliseconds: 3)
         let fields: HTTPFields = [.contentType: "text/plain", .eTag: "\"x\"", .link: "a", .link: "b"]
         let page = Page(
-            status: .init(code: 404, reasonPhrase: "Gone away"), fields: fields, body: ByteBuffer(string: "body"), policy: terms,
+            status: .init(code: 404, reasonPhrase: "Gone away"), fields: fields, body: ByteBuffer(string: "body"), policy: policy,
             generatedAt: 77,
             scheme: "http x=https")
         let bytes = try ValueCodec.cachedResponse.encode(.page(page))
         guard case .page(let decoded) = try ValueCodec.cachedResponse.decode(bytes) else { throw MalformedResponseError() }
         #expect(
-            decoded.response.headers == page.response.headers && decoded.body == page.body && decoded.policy == terms
+            decoded.response.headers == page.response.headers && decoded.body == page.body && decoded.policy == policy
                 && decoded.generatedAt == 77)
         #expect(decoded.status.code == 404 && decoded.status.reasonPhrase == "Gone away")
         // Decoding must fail if the bytes are truncated anywhere before the body.

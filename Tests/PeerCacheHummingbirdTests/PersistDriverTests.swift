@@ -60,17 +60,17 @@ import PeerCacheTestTraits
             try await first.set(key: "over", value: "y", expires: .seconds(10))
             #expect(try await second.get(key: "over", as: String.self) == "y")
 
-            func life(_ key: String) async throws -> Duration? { try await second.getWithTTL(key: key, as: String.self)?.ttl }
-            #expect(try #require(try await life("over")) <= .seconds(10))
+            func remainingTTL(_ key: String) async throws -> Duration? { try await second.getWithTTL(key: key, as: String.self)?.ttl }
+            #expect(try #require(try await remainingTTL("over")) <= .seconds(10))
             // A value written without an expiry keeps the old value's expiry.
             try await first.set(key: "over", value: "z")
-            #expect(try #require(try await life("over")) <= .seconds(10))
+            #expect(try #require(try await remainingTTL("over")) <= .seconds(10))
             #expect(try await second.get(key: "over", as: String.self) == "z")
             try await first.set(key: "kept", value: "x")
-            #expect(try await life("kept") == nil)
+            #expect(try await remainingTTL("kept") == nil)
             #expect(try await second.get(key: "kept", as: String.self) == "x")
             try await first.set(key: "kept", value: "x", expires: .milliseconds(200))
-            try await eventually("it expires") { try await second.get(key: "kept", as: String.self) == nil }
+            try await eventually("the value expires") { try await second.get(key: "kept", as: String.self) == nil }
         }
     }
 

@@ -46,8 +46,8 @@ import PeerCacheTestTraits
             request.uri.path == "/own" ? Self.response("own", "private") : Self.response("a", "max-age=60", [status: "Inner; hit"])
         } _: { sites, caches in
             #expect(try await sites[0].send("/a").headers[status] == "Inner; hit, PeerCache; fwd=uri-miss; detail=never_held")
-            let kept = try #require(try await sites[0].send("/a").headers[status])
-            #expect(kept == "Inner; hit, PeerCache; hit; ttl=60" || kept == "Inner; hit, PeerCache; hit; ttl=59")
+            let cacheStatus = try #require(try await sites[0].send("/a").headers[status])
+            #expect(cacheStatus == "Inner; hit, PeerCache; hit; ttl=60" || cacheStatus == "Inner; hit, PeerCache; hit; ttl=59")
             try await caches[0].removeAll()
             #expect(try await sites[0].send("/a").headers[status] == "Inner; hit, PeerCache; fwd=miss; detail=removed")
             _ = try await sites[0].send("/own")
@@ -63,22 +63,22 @@ import PeerCacheTestTraits
             return Response(status: .movedPermanently, headers: [.location: "https://shop/a", .cacheControl: "max-age=60"])
         } _: { sites, caches in
             var clients = 0
-            func ask(_ scheme: String, at site: Int) async throws -> TestResponse {
+            func fetch(_ scheme: String, at site: Int) async throws -> TestResponse {
                 if source == "scheme" { return try await sites[site].send("/a", scheme: scheme) }
                 clients += 1
                 return try await sites[site].send("/a", .get, [name: source == "Forwarded" ? "for=_\(clients);proto=\(scheme)" : scheme])
             }
-            #expect(try await ask("http", at: 0).status == .movedPermanently)
+            #expect(try await fetch("http", at: 0).status == .movedPermanently)
             for site in [1, 0, 1, 0] {
-                #expect(try await ask("https", at: site).status == .ok)
-                #expect(try await ask("http", at: site).status == .movedPermanently)
+                #expect(try await fetch("https", at: site).status == .ok)
+                #expect(try await fetch("http", at: site).status == .movedPermanently)
             }
-            let page = try await ask("https", at: 0), calls = gate.calls
+            let page = try await fetch("https", at: 0), calls = gate.calls
             #expect(calls <= 4, "both responses are cached")
             #expect(page.headers[.connection] == nil)
             await caches[0].invalidate("/a", host: "shop")
-            #expect(try await ask("https", at: 0).body != page.body)
-            #expect(try await ask("http", at: 0).status == .movedPermanently)
+            #expect(try await fetch("https", at: 0).body != page.body)
+            #expect(try await fetch("http", at: 0).status == .movedPermanently)
             #expect(gate.calls == calls + 2, "one invalidation removes the pages of all schemes")
         }
     }
@@ -121,7 +121,7 @@ import PeerCacheTestTraits
         } _: { sites, _ in
             gate.open(false)
             let clients = (0..<12).map { number in Task { try await sites[number % 2].send("/a") } }
-            try await eventually("the handler is asked") { gate.calls == 1 }
+            try await eventually("the handler is called") { gate.calls == 1 }
             try await Task.sleep(for: .milliseconds(50))
             gate.open()
             for client in clients { #expect(try await client.value.body == "/a 1") }
@@ -152,15 +152,17 @@ import PeerCacheTestTraits
                 for _ in 0..<2 { #expect(try await sites[0].send(path, host: host).body.hasPrefix("\(host) \(path) ")) }
             }
             // Peers of the first release concatenate the host and the path without a separator.
-            let terms = CachePolicy(
+            let policy = CachePolicy(
                 audience: .everyone, freshMilliseconds: 60_000, staleWhileRevalidateMilliseconds: 0, staleIfErrorMilliseconds: 0)
             let old = Page(
-                status: .ok, fields: [:], body: ByteBuffer(string: "old"), policy: terms, generatedAt: caches[0].now, scheme: nil)
+                status: .ok, fields: [:], body: ByteBuffer(string: "old"), policy: policy, generatedAt: caches[0].now, scheme: nil)
             try await caches[0].pages.set("shop/a/b", .page(old))
             #expect(try await sites[0].send("/a/b").body.hasPrefix("shop /a/b"))
 
             let page = try await sites[0].send("/p").body, same = try await sites[0].send("/p", host: "SHOP").body
-            #expect(try await sites[0].send("/p").body == same && page != same, "the first answer told by what the pages differ")
+            #expect(
+                try await sites[0].send("/p").body == same && page != same,
+                "the first response identifies the headers that the page varies on")
             try await caches[0].remove("/p", host: "Shop")
             #expect(try await sites[0].send("/p").body != same)
             // A request whose key would be too long bypasses the cache instead of failing.
@@ -268,7 +270,7 @@ import PeerCacheTestTraits
                 let before = gate.calls
                 gate.open(false)
                 let waiting = clients(path)
-                try await eventually("all are with the handler") { gate.calls == before + 8 }
+                try await eventually("all requests reach the handler") { gate.calls == before + 8 }
                 gate.open()
                 for client in waiting { _ = await client.result }
                 #expect(try #require(try await caches[0].pages.explain("shop\n\(path)").ttlLeftMilliseconds) > 600_000)
@@ -276,11 +278,11 @@ import PeerCacheTestTraits
             // The handler now takes longer than `loadTimeout`.
             gate.open(false)
             let before = gate.calls, first = clients("/long")
-            try await eventually("whoever comes next need not wait") { try await isKnown("/long") }
-            try await eventually("all are with the handler") { gate.calls == before + 8 }
+            try await eventually("the path is marked as uncacheable") { try await isKnown("/long") }
+            try await eventually("all requests reach the handler") { gate.calls == before + 8 }
             gate.open()
             for client in first { #expect(try await client.value.status == .ok) }
-            try await eventually("it is tried again") { try await sites[0].send("/long").headers.contains(.age) }
+            try await eventually("the page is cached again") { try await sites[0].send("/long").headers.contains(.age) }
         }
     }
 
@@ -288,7 +290,7 @@ import PeerCacheTestTraits
         let gate = Gate()
         try await withSites { request, _ in
             try await gate.pass()
-            #expect(!request.headers.contains(.ifNoneMatch), "the answer is for all")
+            #expect(!request.headers.contains(.ifNoneMatch), "the response is shared, so the request must be unconditional")
             return Self.response("page", "max-age=60", request.uri.path == "/own" ? [.eTag: "\"v1,2\"", .lastModified: Self.date] : [:])
         } _: { sites, _ in
             // Conditional headers also apply to the first response, which comes from the handler.
@@ -323,7 +325,7 @@ import PeerCacheTestTraits
             Self.response("page \(try await gate.pass())")
         } _: { sites, _ in
             for _ in 0..<2 { #expect(try await sites[0].send("/p", .head).headers[.contentLength] == "6") }
-            #expect(gate.calls == 2, "there is no page yet, and the answer to HEAD is none")
+            #expect(gate.calls == 2, "a response to HEAD is not cached")
             #expect(try await sites[0].send("/p").body == "page 3")
             let head = try await sites[0].send("/p", .head)
             #expect(head.body.isEmpty && head.headers[.contentLength] == "6" && head.headers[.age] != nil && gate.calls == 3)
@@ -342,21 +344,21 @@ import PeerCacheTestTraits
             default: Self.response(call)
             }
         } _: { sites, _ in
-            func isKept(_ path: String, _ headers: HTTPFields = [:]) async throws -> Bool {
+            func isCached(_ path: String, _ headers: HTTPFields = [:]) async throws -> Bool {
                 let first = try await sites[0].send(path, .get, headers)
                 return try await sites[0].send(path, .get, headers).body == first.body
             }
-            for path in ["/private", "/cookie"] { #expect(try await !isKept(path)) }
-            #expect(try await !isKept("/x", credentials))
-            #expect(try await isKept("/public", credentials))
-            #expect(try await isKept("/y"))
-            #expect(try await isKept("/y", cookie))
-            #expect(try await !isKept("/y", credentials), "a page for visitors is none for who names himself")
-            #expect(try await isKept("/silent"))
-            #expect(try await !isKept("/silent", cookie))
+            for path in ["/private", "/cookie"] { #expect(try await !isCached(path)) }
+            #expect(try await !isCached("/x", credentials))
+            #expect(try await isCached("/public", credentials))
+            #expect(try await isCached("/y"))
+            #expect(try await isCached("/y", cookie))
+            #expect(try await !isCached("/y", credentials), "an anonymous page is not served to an authorized request")
+            #expect(try await isCached("/silent"))
+            #expect(try await !isCached("/silent", cookie))
             // The private responses marked this URL as uncacheable. A shareable response clears the marker.
             _ = try await sites[0].send("/x")
-            #expect(try await isKept("/x"))
+            #expect(try await isCached("/x"))
         }
     }
 
@@ -378,8 +380,10 @@ import PeerCacheTestTraits
             }
             #expect(gate.calls == calls && pages.count == 4)
             try await caches[1].remove("/p", host: "shop")
-            try await eventually("the near copies go") { try await !pages.contains(sites[0].send("/p", .get, names[1]).body) }
-            try await eventually("all variants go") { try await !pages.contains(sites[1].send("/p", .get, names[2]).body) }
+            try await eventually("the near-cache entries are invalidated") {
+                try await !pages.contains(sites[0].send("/p", .get, names[1]).body)
+            }
+            try await eventually("all variants are removed") { try await !pages.contains(sites[1].send("/p", .get, names[2]).body) }
         }
     }
 
@@ -393,17 +397,17 @@ import PeerCacheTestTraits
         } _: { sites, caches in
             func page(_ path: String) async throws -> String { try await sites[1].send(path).body }
             let old = [try await page("/a"), try await page("/b"), try await page("/c")]
-            #expect(try await page("/many") != page("/many"), "what could not be removed is not kept")
+            #expect(try await page("/many") != page("/many"), "a page with too many tags is not cached")
             try await caches[0].removeAll(tagged: "lamp")
-            try await eventually("near copies go") { try await page("/a") != old[0] }
+            try await eventually("the near-cache entries are invalidated") { try await page("/a") != old[0] }
             #expect(try await [page("/b"), page("/c")] == Array(old[1...]))
             let new = try await page("/a")
             await caches[1].invalidate(tagged: "all")
-            try await eventually("near copies go") { try await page("/a") != new }
+            try await eventually("the near-cache entries are invalidated") { try await page("/a") != new }
             #expect(try await page("/b") != old[1])
             #expect(try await page("/c") == old[2])
             try await caches[0].removeAll()
-            try await eventually("near copies go") { try await page("/c") != old[2] }
+            try await eventually("the near-cache entries are invalidated") { try await page("/c") != old[2] }
         }
     }
 
@@ -457,7 +461,7 @@ import PeerCacheTestTraits
             gate.open(false)
             let (bodies, answers) = AsyncStream.makeStream(of: String.self)
             var clients = 0
-            try await eventually("it expires") {
+            try await eventually("the page expires") {
                 let site = sites[clients % 2]
                 Task { answers.yield((try? await site.send("/p").body) ?? "failed") }
                 clients += 1
@@ -469,14 +473,14 @@ import PeerCacheTestTraits
             for _ in 1..<clients { #expect(await body.next() == "1") }
             gate.open()
             #expect(await body.next() == "2")
-            try await eventually("others get the new one") { try await sites[1].send("/p").body != "1" }
+            try await eventually("other sites serve the new page") { try await sites[1].send("/p").body != "1" }
 
-            // A page with `runOrThrow-revalidate` is never served stale, and is still regenerated only once.
+            // A page with `must-revalidate` is never served stale, and is still regenerated only once.
             let old = try await sites[0].send("/strict").body
             try await Task.sleep(for: .milliseconds(1_200))
             gate.open(false)
             let before = gate.calls, waiting = (0..<8).map { number in Task { try await sites[number % 2].send("/strict").body } }
-            try await eventually("it is made again") { gate.calls > before }
+            try await eventually("the page is regenerated") { gate.calls > before }
             try await Task.sleep(for: .milliseconds(100))
             gate.open()
             for client in waiting { #expect(try await client.value != old) }
@@ -515,7 +519,7 @@ import PeerCacheTestTraits
             }
             // A 404 is a valid response, so the stale page must not replace it.
             state.withLock { $0 = 3 }
-            try await eventually("it is gone") { try await sites[0].send("/p").status == .notFound }
+            try await eventually("the stale page is removed") { try await sites[0].send("/p").status == .notFound }
             for _ in 0..<5 { #expect(try await sites[0].send("/p").status == .notFound) }
             state.withLock { $0 = 0 }
             #expect(try await sites[0].send("/p").body == "page")

@@ -22,12 +22,13 @@ import PeerCacheTestTraits
         func set(_ key: String, _ value: String, expires: Duration? = .seconds(600)) async throws {
             let bytes = try ValueCodec<String>.json.encode(value)
             if let expires { return try await cache.set(Array(key.utf8), bytes, ttl: expires) }
-            try await cache.change(Array(key.utf8)) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
+            try await cache.change(Array(key.utf8)) { stored in (stored == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
         }
 
         func create(_ key: String, _ value: String) async throws -> Bool {
             let bytes = try ValueCodec<String>.json.encode(value)
-            return try await cache.change(Array(key.utf8)) { held in (held == nil ? .store(bytes, ttl: .seconds(600)) : .keep, held == nil)
+            return try await cache.change(Array(key.utf8)) { stored in
+                (stored == nil ? .store(bytes, ttl: .seconds(600)) : .keep, stored == nil)
             }
         }
 
@@ -41,9 +42,9 @@ import PeerCacheTestTraits
     /// The driver uses both a session's hashed key and its plain key, which can have different owners.
     @Test func unresponsiveOwnerOfAlternativeKeyDoesNotFailSession() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
-            let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, silent = cluster.peers[2]
+            let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, unresponsive = cluster.peers[2]
             try await cluster.settle()
-            let cache = ByteCache(silent, "persist").cache, routing = silent.cluster.table.routing
+            let cache = ByteCache(unresponsive, "persist").cache, routing = unresponsive.cluster.table.routing
             /// Returns IDs for which the unresponsive peer owns only the hashed key, or only the plain key if `hashed` is false.
             func ids(hashed: Bool) -> [String] {
                 (0..<500).map { "id \($0)" }.filter { id in
@@ -53,7 +54,7 @@ import PeerCacheTestTraits
             }
             let new = ids(hashed: false), old = ids(hashed: true)[0]
             try await LegacyDriver(cluster.peers[0]).set(old, "old")
-            try await cluster.pause(silent)
+            try await cluster.pause(unresponsive)
             // Run the calls concurrently, because other peers will soon take over the paused peer's keys.
             async let set: Void = drivers[0].set(key: new[0], value: "set", expires: .seconds(60))
             async let created: Void = drivers[0].create(key: new[1], value: "created", expires: .seconds(60))
@@ -106,11 +107,11 @@ import PeerCacheTestTraits
 
             try await driver.set(key: "renewed", value: "Ada 2", expires: .seconds(900))
             #expect(try await driver.get(key: "renewed", as: String.self) == "Ada 2")
-            #expect(try await earlier.get("renewed") == nil, "it has moved")
+            #expect(try await earlier.get("renewed") == nil, "the session has moved to the new cache")
 
             try await driver.set(key: "changed", value: "Ada 3", expires: nil)
             let changed = try #require(try await driver.getWithTTL(key: "changed", as: String.self))
-            #expect(changed.object == "Ada 3" && changed.ttl.map { $0 <= .seconds(600) } == true, "it ends when it would have")
+            #expect(changed.object == "Ada 3" && changed.ttl.map { $0 <= .seconds(600) } == true, "the original expiry is preserved")
 
             try await driver.remove(key: "removed")
             #expect(try await driver.get(key: "removed", as: String.self) == nil)

@@ -28,11 +28,11 @@ func withPeers<Result: Sendable>(
             configure(&configuration)
             let peer = try CachePeer(configuration: configuration)
             group.addTask { try await peer.run() }
-            try await eventually("the peer listens") { peer.address != nil }
+            try await eventually("the peer is listening") { peer.address != nil }
             peers.append(peer)
         }
         let started = peers
-        try await eventually("all peers agree") {
+        try await eventually("all peers agree on the placement") {
             started.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady }
                 && Set(started.map { $0.snapshot().placementDigest }).count == 1
         }

@@ -154,9 +154,9 @@ private struct Ladder: Encodable {
     }
 
     @Test func encoderIsReleasedAfterEncoding() throws {
-        final class Seen { weak var encoder: AnyObject? }
-        struct Watching: Encodable {
-            let seen: Seen
+        final class WeakEncoder { weak var encoder: AnyObject? }
+        struct EncoderCapture: Encodable {
+            let seen: WeakEncoder
             func encode(to encoder: any Encoder) throws {
                 var container = encoder.unkeyedContainer()
                 var inner = container.nestedContainer(keyedBy: Ladder.Keys.self)
@@ -164,8 +164,8 @@ private struct Ladder: Encodable {
                 seen.encoder = encoder as AnyObject
             }
         }
-        let seen = Seen()
-        #expect(try MessagePackEncoder.encode(Watching(seen: seen)).count > 1)
+        let seen = WeakEncoder()
+        #expect(try MessagePackEncoder.encode(EncoderCapture(seen: seen)).count > 1)
         #expect(seen.encoder == nil)
     }
 }

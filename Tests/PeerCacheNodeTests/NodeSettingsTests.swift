@@ -24,7 +24,7 @@ import PeerCacheTestTraits
     ) {
         do {
             _ = try configuration(options)
-            Issue.record("no problem with \(options)", sourceLocation: sourceLocation)
+            Issue.record("expected an error for \(options)", sourceLocation: sourceLocation)
         } catch {
             for part in parts { #expect("\(error)".contains(part), "\(error)", sourceLocation: sourceLocation) }
         }
@@ -144,7 +144,7 @@ import PeerCacheTestTraits
         ] as [([String: String], String)] {
             do {
                 _ = try settings(options).redisPort(peer)
-                Issue.record("no problem with \(options)")
+                Issue.record("expected an error for \(options)")
             } catch { #expect("\(error)".contains(advice), "\(error)") }
         }
         #expect(throws: PeerCacheError.self) { try settings(["logLevel": "loud"]).logLevel }

@@ -106,9 +106,9 @@ import PeerCacheTestTraits
                 $0.minimumPeers = 2; $0.requestTimeout = .milliseconds(200)
             }
         ) { peers in
-            let alone = peers[0].cache("strict", key: Int.self, value: String.self, options: options)
-            await #expect(throws: PeerCacheError.self) { try await alone.set(1, "x") }
-            do { _ = try await alone.get(1) } catch let error as PeerCacheError { #expect(error.code == .quorumUnavailable) }
+            let localOnly = peers[0].cache("strict", key: Int.self, value: String.self, options: options)
+            await #expect(throws: PeerCacheError.self) { try await localOnly.set(1, "x") }
+            do { _ = try await localOnly.get(1) } catch let error as PeerCacheError { #expect(error.code == .quorumUnavailable) }
             source.rows.withLock { $0[2] = "row" }
             let loading = peers[0].cache("loading", key: Int.self, value: String.self, options: options) { source.load($0) }
             #expect(try await loading.get(2) == "row")
@@ -144,7 +144,7 @@ import PeerCacheTestTraits
                 try await withGracefulShutdown(peer) {
                     try await eventually("four peers are voting") { isVoting(peers + [peer]) }
                     for key in 0..<100 where try await late.get(key) != "value \(key)" {
-                        Issue.record("round \(round): key \(key) is gone")
+                        Issue.record("round \(round): key \(key) is missing")
                     }
                     try await late.set(round, "value \(round)")
                 }
@@ -160,23 +160,23 @@ import PeerCacheTestTraits
     /// watermark.
     @Test func aVoterThatMissedWritesIsRepaired() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
-            let cores = caches.map(\.untyped), lagging = cores[2]
-            let hashes = (0..<40).map { cores[0].hash($0.keyBytes) }
+            let untypedCaches = caches.map(\.untyped), lagging = untypedCaches[2]
+            let hashes = (0..<40).map { untypedCaches[0].hash($0.keyBytes) }
             for (key, hash) in hashes.enumerated() {
                 let stamp = peers[0].cluster.mint(above: .zero)
-                for core in cores.prefix(2) {
+                for untyped in untypedCaches.prefix(2) {
                     let content = Content.value(.init(string: "value \(key)"), ttl: nil, isFill: false)
-                    _ = core.key(key.keyBytes).withView { key in content.withView { core.apply($0, to: key, stamp: stamp) } }
+                    _ = untyped.key(key.keyBytes).withView { key in content.withView { untyped.apply($0, to: key, stamp: stamp) } }
                 }
                 if key.isMultiple(of: 4) { lagging.store.raiseWatermark(of: BucketIndex(hash: hash), to: stamp) }
                 peers[key % 2].engine.replicator.missed(hash, by: peers[2].cluster.me)
             }
             let dropped = Set(stride(from: 0, to: 40, by: 4).map { BucketIndex(hash: hashes[$0]) })
-            func isHeld(_ key: Int) -> Bool { lagging.storedValue(lagging.key(key.keyBytes)) != nil }
+            func isStored(_ key: Int) -> Bool { lagging.storedValue(lagging.key(key.keyBytes)) != nil }
             try await eventually("the voter is repaired") {
-                hashes.indices.allSatisfy { isHeld($0) || dropped.contains(BucketIndex(hash: hashes[$0])) }
+                hashes.indices.allSatisfy { isStored($0) || dropped.contains(BucketIndex(hash: hashes[$0])) }
             }
-            for key in stride(from: 0, to: 40, by: 4) { #expect(!isHeld(key)) }
+            for key in stride(from: 0, to: 40, by: 4) { #expect(!isStored(key)) }
             #expect(peers.prefix(2).reduce(0) { $0 + $1.cluster.counters.value(.bucketsRepaired) } > 0)
             #expect(lagging.counters.value(.served) == 0)
         }

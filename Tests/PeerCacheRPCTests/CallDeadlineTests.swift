@@ -101,9 +101,9 @@ import PeerCacheTestTraits
             firstTimeout.withLock { $0 = $0 ?? request.deadlineMilliseconds }
             return true
         } _: { peer, cache, _ in
-            let life = peer.cluster.life
-            try await eventually("the peer has started") { life.isRunning }
-            life.setJoined(false)
+            let lifecycle = peer.cluster.life
+            try await eventually("the peer has started") { lifecycle.isRunning }
+            lifecycle.setJoined(false)
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 group.addTask {
@@ -118,9 +118,9 @@ import PeerCacheTestTraits
                     default: _ = try await cache.keys()
                     }
                 }
-                try await eventually("the call waits") { if case .discovering(_, _?) = life.currentPhase { true } else { false } }
+                try await eventually("the call waits") { if case .discovering(_, _?) = lifecycle.currentPhase { true } else { false } }
                 try await ClusterClock.sleep(for: .milliseconds(400))
-                life.setJoined(true)
+                lifecycle.setJoined(true)
                 try await eventually("the owner has received a request") { firstTimeout.withLock { $0 != nil } }
                 #expect(try #require(firstTimeout.withLock { $0 }) <= 600)
             }
@@ -286,8 +286,8 @@ import PeerCacheTestTraits
             if request.kind == .lock { Self.grantLock(to: request.id, on: connection, found: large) }
             return request.kind == .lock || request.kind == step
         } _: { peer, cache, _ in
-            let core = cache.untyped, key = 1.keyBytes
-            if step == .remove { core.pendingRemovals.enqueue(.key(OwnedKey(core.key(key), of: core))) }
+            let untyped = cache.untyped, key = 1.keyBytes
+            if step == .remove { untyped.pendingRemovals.enqueue(.key(OwnedKey(untyped.key(key), of: untyped))) }
             try await eventually("a request has less time than requestTimeout") {
                 let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
                 _ = try? await ByteCache(peer, cache.name).lock([key], .read, valueBytesMax: 1 << 20, until: deadline)

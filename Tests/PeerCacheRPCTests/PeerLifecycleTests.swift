@@ -33,9 +33,9 @@ import PeerCacheTestTraits
             Issue.record("\(brief.currentPhase)")
             return
         }
-        let patient = PeerLifecycle(changes: changes, startTimeout: .seconds(3600), logger: testConfiguration().logger)
-        patient.enter(.discovering(peer.transport, waitingEnds: waitingEnds))
-        for _ in 0..<10 { try await patient.waitUntilStarted() }
+        let longTimeout = PeerLifecycle(changes: changes, startTimeout: .seconds(3600), logger: testConfiguration().logger)
+        longTimeout.enter(.discovering(peer.transport, waitingEnds: waitingEnds))
+        for _ in 0..<10 { try await longTimeout.waitUntilStarted() }
     }
 
     @Test func cancelledPeerReleasesItsPortAndAnnouncesItsDeparture() async throws {
@@ -55,23 +55,23 @@ import PeerCacheTestTraits
 
     @Test func operationsResumeOnceDiscoverySucceeds() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .seconds(60) })
-        let life = peer.cluster.life
-        #expect(life.start())
-        #expect(!life.start(), "run() was already called")
-        let operation = Task { try await life.waitUntilStarted() }
-        life.enter(.discovering(peer.transport, waitingEnds: nil))
-        #expect(!life.hasJoined)
-        life.setJoined(true)
+        let lifecycle = peer.cluster.life
+        #expect(lifecycle.start())
+        #expect(!lifecycle.start(), "run() was already called")
+        let operation = Task { try await lifecycle.waitUntilStarted() }
+        lifecycle.enter(.discovering(peer.transport, waitingEnds: nil))
+        #expect(!lifecycle.hasJoined)
+        lifecycle.setJoined(true)
         try await operation.value
-        #expect(life.hasJoined)
-        life.stop(peer.transport)
-        #expect(life.hasJoined, "a stopping peer still serves requests")
-        life.setJoined(false)
-        guard case .stopping = life.currentPhase else {
-            Issue.record("\(life.currentPhase)")
+        #expect(lifecycle.hasJoined)
+        lifecycle.stop(peer.transport)
+        #expect(lifecycle.hasJoined, "a stopping peer still serves requests")
+        lifecycle.setJoined(false)
+        guard case .stopping = lifecycle.currentPhase else {
+            Issue.record("\(lifecycle.currentPhase)")
             return
         }
-        life.enter(.stopped)
-        try await expectError(.shuttingDown) { try await PeerCacheError.converting { try await life.waitUntilStarted() } }
+        lifecycle.enter(.stopped)
+        try await expectError(.shuttingDown) { try await PeerCacheError.converting { try await lifecycle.waitUntilStarted() } }
     }
 }

@@ -121,16 +121,17 @@ struct SimulatedRegion {
     }
 
     private mutating func write(_ key: Int) {
-        let holders = replicas(hashes[key])
+        let replicaIndices = replicas(hashes[key])
         // A write cannot be acknowledged while the key's owner is dead.
-        guard peers[holders[0]].id != dead?.id else { return }
+        guard peers[replicaIndices[0]].id != dead?.id else { return }
         writes += 1
         // Database replication uses the same link, so a partition delays it too.
         let wait = lag == 0 ? 0 : Int64.random(in: 0...lag, using: &random)
         rows[key].append((rows[key].last!.version + 1, lag == 0 ? now : partitionStart == nil ? max(now + wait, caughtUpAt) : .max))
         let name = OwnedKey(cache: CacheIndex(0), bytes: [UInt8(key)])
-        peers[holders[0]].outbox.enqueue(name, hash: hashes[key], Stamp(clock: UInt64(now) << 16 | UInt64(writes & 0xFFFF), origin: 1))
-        peers[holders[1]].recent.insert(BucketIndex(hash: hashes[key]))
+        peers[replicaIndices[0]].outbox.enqueue(
+            name, hash: hashes[key], Stamp(clock: UInt64(now) << 16 | UInt64(writes & 0xFFFF), origin: 1))
+        peers[replicaIndices[1]].recent.insert(BucketIndex(hash: hashes[key]))
     }
 
     private mutating func injectFault() {

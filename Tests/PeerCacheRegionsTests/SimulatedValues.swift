@@ -133,9 +133,10 @@ struct SimulatedValues {
     }
 
     /// Models ``Regions/hasUnsentWrite(of:_:)``.
-    private func mayHaveUnsentWrite(_ way: Transfer) -> Bool {
-        let region = regions[way.other], peer = region.owners[way.key]
-        return region.recent[peer].hasMoved(Slot(hash: way.change.hash)) || region.outboxes[peer].contains { $0.covers(way.change.key) }
+    private func mayHaveUnsentWrite(_ transfer: Transfer) -> Bool {
+        let region = regions[transfer.other], peer = region.owners[transfer.key]
+        return region.recent[peer].hasMoved(Slot(hash: transfer.change.hash))
+            || region.outboxes[peer].contains { $0.covers(transfer.change.key) }
     }
 
     // MARK: Time and messages
@@ -156,8 +157,8 @@ struct SimulatedValues {
         regions[region].recent[peer].tick(at: now, keepsRecords: false)
         for other in regions.indices where other != region {
             for change in regions[region].outboxes[peer][other].nextBatch().changes {
-                let way = Transfer(region: region, peer: peer, other: other, change: change)
-                send(way, .drop(same: regions[region].entries[way.key].version))
+                let transfer = Transfer(region: region, peer: peer, other: other, change: change)
+                send(transfer, .drop(same: regions[region].entries[transfer.key].version))
             }
         }
     }
@@ -166,22 +167,24 @@ struct SimulatedValues {
 
     private mutating func isLost() -> Bool { Double.random(in: 0..<1, using: &random) < lossRate }
 
-    private mutating func send(_ way: Transfer, _ request: Request, after before: RegionResponse = .none, asks: Int = 0) {
+    private mutating func send(_ transfer: Transfer, _ request: Request, after before: RegionResponse = .none, asks: Int = 0) {
         let arrivalTime = now + delay(), responseTime = arrivalTime + delay(), isDelivered = !isLost()
         let isAnswered = isDelivered && !isLost() && responseTime - now < Self.timeout
         if isDelivered {
-            events.append((arrivalTime, .arrives(way, request, after: before, asks: asks, answeredAt: isAnswered ? responseTime : nil)))
+            events.append(
+                (arrivalTime, .arrives(transfer, request, after: before, asks: asks, answeredAt: isAnswered ? responseTime : nil)))
         }
-        if !isAnswered { events.append((now + Self.timeout, .answered(way, request, .none, after: before, asks: asks))) }
+        if !isAnswered { events.append((now + Self.timeout, .answered(transfer, request, .none, after: before, asks: asks))) }
     }
 
     private mutating func handle(_ event: Event) {
         switch event {
-        case .arrives(let way, let request, let before, let asks, let answeredAt):
-            let answer = handleRequest(way, request)
-            if let answeredAt { events.append((answeredAt, .answered(way, request, answer, after: before, asks: asks))) }
-        case .answered(let way, let request, let answer, let before, let asks): handleResponse(way, request, answer, after: before, asks)
-        case .follows(let way, let answer, let asks): replicate(way, after: answer, asks)
+        case .arrives(let transfer, let request, let before, let asks, let answeredAt):
+            let answer = handleRequest(transfer, request)
+            if let answeredAt { events.append((answeredAt, .answered(transfer, request, answer, after: before, asks: asks))) }
+        case .answered(let transfer, let request, let answer, let before, let asks):
+            handleResponse(transfer, request, answer, after: before, asks)
+        case .follows(let transfer, let answer, let asks): replicate(transfer, after: answer, asks)
         case .loaded(let region, let key, let version, let seen):
             guard regions[region].entries[key].stamp == seen else { return }
             regions[region].entries[key] = CachedEntry(version: version, stamp: mint(region))
@@ -189,8 +192,8 @@ struct SimulatedValues {
     }
 
     /// Models ``RegionServer``.
-    private mutating func handleRequest(_ way: Transfer, _ request: Request) -> RegionResponse {
-        let copy = regions[way.other].entries[way.key], wasWritten = mayHaveUnsentWrite(way)
+    private mutating func handleRequest(_ transfer: Transfer, _ request: Request) -> RegionResponse {
+        let copy = regions[transfer.other].entries[transfer.key], wasWritten = mayHaveUnsentWrite(transfer)
         var content: Int?
         switch request {
         case .drop(let same): if let same, copy.version == same { return answer(copy.stamp, wasWritten) }
@@ -201,8 +204,8 @@ struct SimulatedValues {
             content = version
             replicatedCount += 1
         }
-        let stamp = mint(way.other)
-        regions[way.other].entries[way.key] = CachedEntry(version: content, stamp: stamp)
+        let stamp = mint(transfer.other)
+        regions[transfer.other].entries[transfer.key] = CachedEntry(version: content, stamp: stamp)
         return answer(stamp, wasWritten)
     }
 
@@ -213,24 +216,24 @@ struct SimulatedValues {
 
     /// Models the response handling in ``RegionLink``.
     private mutating func handleResponse(
-        _ way: Transfer, _ request: Request, _ answer: RegionResponse, after before: RegionResponse, _ asks: Int
+        _ transfer: Transfer, _ request: Request, _ answer: RegionResponse, after before: RegionResponse, _ asks: Int
     ) {
         if case .drop = request {
-            let batch = Outbox.Batch(changes: [way.change])
-            if answer == .none { return regions[way.region].outboxes[way.peer][way.other].requeue(batch) }
-            _ = regions[way.region].outboxes[way.peer][way.other].acknowledge(batch)
+            let batch = Outbox.Batch(changes: [transfer.change])
+            if answer == .none { return regions[transfer.region].outboxes[transfer.peer][transfer.other].requeue(batch) }
+            _ = regions[transfer.region].outboxes[transfer.peer][transfer.other].acknowledge(batch)
         }
         if case .bring = request, case .done = answer { return }
-        events.append((now + (answer.needsDelay ? 1_000 : 0), .follows(way, answer == .none ? before : answer, asks: asks + 1)))
+        events.append((now + (answer.needsDelay ? 1_000 : 0), .follows(transfer, answer == .none ? before : answer, asks: asks + 1)))
     }
 
-    private mutating func replicate(_ way: Transfer, after answer: RegionResponse, _ asks: Int) {
-        let region = regions[way.region], copy = region.entries[way.key]
-        let isHeld = region.owners[way.key] == way.peer && copy.version != nil && copy.stamp == way.change.stamp.clock
+    private mutating func replicate(_ transfer: Transfer, after answer: RegionResponse, _ asks: Int) {
+        let region = regions[transfer.region], copy = region.entries[transfer.key]
+        let isStored = region.owners[transfer.key] == transfer.peer && copy.version != nil && copy.stamp == transfer.change.stamp.clock
         guard asks < 40 else { return }
-        switch answer.next(isHeld: isHeld) {
-        case .sendValue(let seen): send(way, .bring(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
-        case .ask(let seen): send(way, .ask(seen: seen.clock), after: answer, asks: asks)
+        switch answer.next(isHeld: isStored) {
+        case .sendValue(let seen): send(transfer, .bring(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
+        case .ask(let seen): send(transfer, .ask(seen: seen.clock), after: answer, asks: asks)
         case .stop: break
         }
     }

@@ -43,32 +43,32 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
     @Test func readsAndWritesAreSharedBetweenPeers() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("names", key: Int.self, value: String.self) { $0 < 100 ? "name \($0)" : nil } }
-            let (here, there) = (caches[0], caches[1])
-            #expect(here.name == "names")
+            let (local, remote) = (caches[0], caches[1])
+            #expect(local.name == "names")
             for cache in caches { #expect(try await cache.get(1) == "name 1") }
-            #expect(try await here.get(100) == nil)
-            #expect(here.peek(1) == "name 1")
-            try await here.set(1, "changed")
-            try await eventually("the other near copy goes") { try await there.get(1) == "changed" }
-            try await there.set(100, "new", ttl: .seconds(60))
-            #expect(try await here.get(100) == "new")
-            #expect(try await here.getMany([1, 2, 100, 101, 2]) == [1: "changed", 2: "name 2", 100: "new"])
-            #expect(try await here.getMany(2..<5).count == 3)
-            #expect(try await here.getMany(Set([3])) == [3: "name 3"])
-            try await there.remove(100)
-            try await eventually("it is removed") { try await here.get(100) == nil }
-            try await here.removeAll()
-            try await eventually("all are loaded again") { try await there.get(1) == "name 1" }
+            #expect(try await local.get(100) == nil)
+            #expect(local.peek(1) == "name 1")
+            try await local.set(1, "changed")
+            try await eventually("the remote near-cache entry is invalidated") { try await remote.get(1) == "changed" }
+            try await remote.set(100, "new", ttl: .seconds(60))
+            #expect(try await local.get(100) == "new")
+            #expect(try await local.getMany([1, 2, 100, 101, 2]) == [1: "changed", 2: "name 2", 100: "new"])
+            #expect(try await local.getMany(2..<5).count == 3)
+            #expect(try await local.getMany(Set([3])) == [3: "name 3"])
+            try await remote.remove(100)
+            try await eventually("the key is removed") { try await local.get(100) == nil }
+            try await local.removeAll()
+            try await eventually("the values are reloaded") { try await remote.get(1) == "name 1" }
 
             // Methods must also be usable as function values and from generic code.
-            let read: @Sendable (Int) async throws -> String? = here.get
-            let write: (Int, String, Duration?) async throws -> Void = here.set
-            let remove: (Int) async throws -> Void = here.remove
+            let read: @Sendable (Int) async throws -> String? = local.get
+            let write: (Int, String, Duration?) async throws -> Void = local.set
+            let remove: (Int) async throws -> Void = local.remove
             try await write(7, "seven", nil)
             #expect(try await read(7) == "seven")
             try await remove(7)
-            #expect(await readOrNil(7, of: here) == "name 7")
-            #expect([7].compactMap(here.peek) == ["name 7"])
+            #expect(await readOrNil(7, of: local) == "name 7")
+            #expect([7].compactMap(local.peek) == ["name 7"])
         }
     }
 
@@ -131,7 +131,9 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
             options.memoryMax = .megabytes(2)
             options.loadTimeout = .seconds(1)
             let caches = peers.map { $0.cache("stock", key: String.self, value: Int.self, options: options) }
-            try await eventually("all vote") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
+            try await eventually("all peers are ready to vote") {
+                peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 }
+            }
             for number in 0..<10 {
                 try await caches[number % 3].set("shoes", number)
                 for cache in caches { #expect(try await cache.get("shoes") == number) }
@@ -148,7 +150,7 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         #expect(bytes(258) == [0, 0, 0, 0, 0, 0, 1, 2] && bytes(-1) == bytes(UInt64.max))
         #expect(bytes(try #require(UUID(uuidString: "00010203-0405-0607-0809-0A0B0C0D0E0F"))) == Array(0...15))
         #expect(bytes(ArticleID(rawValue: 258)) == bytes(258) && bytes(Language.french) == Array("french".utf8))
-        let made = bytes(Language.french).withUnsafeBytes { Language(keyBytes: $0) }
-        #expect(made == .french && [UInt8(1)].withUnsafeBytes { Int(keyBytes: $0) } == nil)
+        let decoded = bytes(Language.french).withUnsafeBytes { Language(keyBytes: $0) }
+        #expect(decoded == .french && [UInt8(1)].withUnsafeBytes { Int(keyBytes: $0) } == nil)
     }
 }

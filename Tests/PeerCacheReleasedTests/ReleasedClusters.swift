@@ -42,10 +42,10 @@ func withPeers(
         for _ in 0..<count {
             let peer = try CachePeer(configuration: shopConfiguration(seeds: peers.compactMap(\.address), configure))
             group.addTask { try await peer.run() }
-            try await eventually("the peer listens") { peer.address != nil }
+            try await eventually("the peer is listening") { peer.address != nil }
             peers.append(peer)
         }
-        try await eventually("all are ready") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == count } }
+        try await eventually("all peers are ready") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == count } }
         try await body(peers)
     }
 }

@@ -104,12 +104,12 @@ extension CachePeerConfiguration {
         let noFile = CachePeerConfiguration.Security.mutualTLS(certificate: "/no.crt", key: "/no.key", roots: "/no.crt", names: ["*.shop"])
         #expect(throws: PeerCacheError.self) { try CachePeer(configuration: .small("shop") { $0.security = noFile }) }
         for choice in [CacheOptions.AcrossRegions.removals, .values, .nothing] {
-            let isTold =
+            let isReplicated =
                 switch choice {
                 case .removals, .values: true
                 case .nothing: false
                 }
-            #expect(isTold == (choice != .nothing))
+            #expect(isReplicated == (choice != .nothing))
         }
         for security in [CachePeerConfiguration.Security.insecure, .sharedSecret("a secret, long enough"), nil] {
             _ = try CachePeer(configuration: .small("shop") { $0.security = security })

@@ -41,7 +41,7 @@ import PeerCacheTestTraits
         func expect(_ expected: String, _ code: PeerCacheError.Code?, _ body: () async throws -> Void) async {
             do {
                 try await body()
-                Issue.record("no error: \(expected)")
+                Issue.record("expected the error \(expected)")
             } catch {
                 #expect(advice(error) == expected, "\(error)")
                 #expect((error as? PeerCacheError)?.code == code, "\(error)")

@@ -66,7 +66,7 @@ extension PeerEvent {
             let options = CacheOptions(ttl: .seconds(60), nearFor: .seconds(60))
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) { "row \($0)" } }
             let cache = caches[0]
-            try await eventually("their keys are placed") {
+            try await eventually("all slots have settled") {
                 peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsUnsettled + $0.snapshot().slotsOwed == 0 }
             }
             for _ in 0..<2 { #expect(try await cache.getMany(0..<20).count == 20) }

@@ -27,7 +27,7 @@ private actor PriceTable {
                 peers[0].everywhere("price", initially: 0, refreshEvery: .seconds(600)) { await database.price },
                 peers[1].everywhere("price", initially: 0, refreshEvery: .seconds(600), codec: .json, loader: { await database.price }),
             ]
-            try await eventually("both have the price") { prices.allSatisfy { $0.value == 1 } }
+            try await eventually("both peers have the price") { prices.allSatisfy { $0.value == 1 } }
             await database.raisePrice()
             try await prices[0].reload()
             #expect(prices.map(\.value) == [2, 2] && prices.allSatisfy { $0.age != nil })

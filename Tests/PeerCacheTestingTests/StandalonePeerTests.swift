@@ -57,14 +57,14 @@ import PeerCacheTestTraits
 
     /// The test does not have to wait for the timeout in real time.
     @Test func loadsTimeOutWhenTheClockAdvances() async throws {
-        let (begun, begins) = AsyncStream.makeStream(of: Void.self)
+        let (started, startSignal) = AsyncStream.makeStream(of: Void.self)
         let slow = try CachePeer.alone(clock: clock).cache("slow", key: Int.self, value: String.self) { _ in
-            begins.yield()
+            startSignal.yield()
             try await Task.sleep(for: .seconds(3600))
             return ""
         }
         async let failure = expectError(.loadTimedOut) { _ = try await slow.get(1) }
-        for await _ in begun { break }
+        for await _ in started { break }
         clock.advance(by: .seconds(10))
         _ = try await failure
     }

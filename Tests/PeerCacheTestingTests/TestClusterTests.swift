@@ -88,7 +88,7 @@ import PeerCacheTestTraits
     @Test func invalidArgumentsAndBodyErrorsAreThrown() async throws {
         await #expect(throws: TestClusterError.self) { try await withTestCluster(0) { _ in } }
         await #expect(throws: PeerCacheError.self) { try await withTestCluster(1, configure: { $0.memory = .bytes(1) }) { _ in } }
-        struct Mine: Error {}
-        await #expect(throws: Mine.self) { try await withTestCluster(1) { _ in throw Mine() } }
+        struct BodyError: Error {}
+        await #expect(throws: BodyError.self) { try await withTestCluster(1) { _ in throw BodyError() } }
     }
 }

@@ -61,16 +61,16 @@ import PeerCacheTestTraits
                 let log = RecordedLog()
                 var configuration = wrong
                 configuration.logger = log.logger
-                try await withRunningPeer(configuration) { stranger in
+                try await withRunningPeer(configuration) { foreignPeer in
                     try await eventually("the refusal is logged") { log.lines.contains { $0.contains(advice) } }
-                    let cache = stranger.cache("c", key: Int.self, value: String.self) { "row \($0)" }
+                    let cache = foreignPeer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
                     try await cache.expect(1, "row 1")
-                    #expect(stranger.snapshot().memberCount == 1)
+                    #expect(foreignPeer.snapshot().memberCount == 1)
                     #expect(log.lines.filter { $0.contains(advice) }.count == 1)  // The rejection is logged once, not once per attempt.
-                    let reasons = stranger.readiness.reasons.joined()
+                    let reasons = foreignPeer.readiness.reasons.joined()
                     #expect(reasons.isEmpty == advice.contains("hashKey"), "\(reasons)")
                     #expect(reasons.contains(address) == reasons.contains(advice), "\(reasons)")
-                    stranger.warnIfAlone()
+                    foreignPeer.warnIfAlone()
                     #expect(log.lines.contains { $0.contains("warning No other peers found") && $0.contains(address) })
                 }
             }
@@ -111,17 +111,17 @@ import PeerCacheTestTraits
     @Test func sameNameWithDifferentTypesIsIncompatible() async throws {
         try await withCluster(of: 2) { peers in
             let texts = peers[0].cache("c", key: Int.self, value: String.self)
-            let here = peers[0].cache("c", key: Int.self, value: Int.self)
-            let there = peers[1].cache("c", key: Int.self, value: Int.self)
+            let local = peers[0].cache("c", key: Int.self, value: Int.self)
+            let remote = peers[1].cache("c", key: Int.self, value: Int.self)
             for id in 0..<50 { try? await texts.set(id, "text") }
-            try await expectError(.incompatibleCache) { _ = try await here.get(1) }
+            try await expectError(.incompatibleCache) { _ = try await local.get(1) }
             var refused = 0
             for id in 0..<50 {
-                do { #expect(try await value(there, id) == nil) } catch let error as PeerCacheError {
+                do { #expect(try await value(remote, id) == nil) } catch let error as PeerCacheError {
                     #expect(error.code == .incompatibleCache)
                     refused += 1
                 }
-                #expect(there.peek(id) == nil)
+                #expect(remote.peek(id) == nil)
             }
             #expect(refused > 0)
         }

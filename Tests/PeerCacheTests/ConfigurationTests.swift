@@ -100,8 +100,8 @@ private final class OtherGroup: EventLoopGroup {
     {
         let peer = try CachePeer(configuration: testConfiguration())
         let cache = peer.cache("c", key: Int.self, value: String.self, options: options)
-        let atUse = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
-        #expect(atUse?.message.contains(message) == true, "\(atUse?.message ?? "")")
+        let errorOnUse = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
+        #expect(errorOnUse?.message.contains(message) == true, "\(errorOnUse?.message ?? "")")
         try await expectError(.invalidConfiguration) { try await peer.run() }
     }
 

@@ -60,8 +60,8 @@ import PeerCacheTestTraits
                 let remaining = try #require(after.ttlLeftMilliseconds)
                 #expect(remaining > 0 && remaining <= 60_000)
                 #expect(peers.map(\.id).contains(after.owner ?? ""))
-                let elsewhere = try await caches[1].explain(id)
-                #expect(elsewhere.owner == after.owner && elsewhere.stamp == after.stamp)
+                let remote = try await caches[1].explain(id)
+                #expect(remote.owner == after.owner && remote.stamp == after.stamp)
             }
         }
     }

@@ -79,8 +79,8 @@ import PeerCacheTestTraits
             try await eventually("the peers reconnect") { peers.allSatisfy { $0.tier?.isUp == true } }
             try await waitUntilFlushed(peers)
             // Drop the tombstones, because peers do not keep them forever.
-            for core in caches.map(\.untyped) {
-                _ = core.key(1.keyBytes).withView { core.store.drop(core.id($0.hash), $0.bytes.bytes) }
+            for untyped in caches.map(\.untyped) {
+                _ = untyped.key(1.keyBytes).withView { untyped.store.drop(untyped.id($0.hash), $0.bytes.bytes) }
             }
             try await caches[0].expect(1, "new")
         }

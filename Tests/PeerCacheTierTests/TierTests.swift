@@ -18,7 +18,7 @@ import PeerCacheTestTraits
     @Test func exampleStorePassesCheckTierStore() async throws { try await checkTierStore(MemoryTierStore()) }
 
     @Test func checkTierStoreDetectsAFaultyStore() async throws {
-        final class Careless: TierStore {
+        final class VersionIgnoringStore: TierStore {
             let memory = Lock<[[UInt8]: [UInt8]]>([:])
             func connect() async throws -> String { "careless" }
             func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] { memory.withLock { memory in keys.map { memory[$0] } } }
@@ -27,7 +27,7 @@ import PeerCacheTestTraits
                 return entries.map { _ in true }
             }
         }
-        let problem = await #expect(throws: TierStoreProblem.self) { try await checkTierStore(Careless()) }
+        let problem = await #expect(throws: TierStoreProblem.self) { try await checkTierStore(VersionIgnoringStore()) }
         #expect(try #require(problem).description.contains("[false]"))
     }
 
@@ -85,14 +85,14 @@ import PeerCacheTestTraits
     /// If misses are rare, the cache's watermark is the first key that a full server evicts. Without it, no entry would be valid after a
     /// restart.
     @Test func evictedWatermarkIsRewritten() async throws {
-        let floor = TierNames(cluster: "test", cache: "c").watermarkKey
+        let watermark = TierNames(cluster: "test", cache: "c").watermarkKey
         try await withPeers(2, hasLoader: false) { peers, caches in
             for key in 0..<50 { try await caches[0].set(key, "removed") }
             try await caches[0].removeAll()
             for key in 50..<100 { try await caches[0].set(key, "kept") }
             try await waitUntilFlushed(peers)
-            store.drop(floor)
-            try await eventually("the watermark is rewritten") { store[floor] != nil }
+            store.drop(watermark)
+            try await eventually("the watermark is rewritten") { store[watermark] != nil }
         }
         try await withPeers(1, hasLoader: false) { _, caches in
             for key in 0..<100 { try await caches[0].expect(key, key < 50 ? nil : "kept") }
@@ -103,7 +103,8 @@ import PeerCacheTestTraits
     /// able to read new records.
     @Test func recordsAreCompatibleWithTheLastRelease() async throws {
         let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a", names = TierNames(cluster: "test", cache: "c")
-        let floor = "0101a2a0558dab0000f7857b98000000000000000001000000000000000000000000" + run.utf8.map { String($0, radix: 16) }.joined()
+        let watermark =
+            "0101a2a0558dab0000f7857b98000000000000000001000000000000000000000000" + run.utf8.map { String($0, radix: 16) }.joined()
         let entries = [
             "one": "0101a2a055915c0000f7857b98000000000000000000000000005aaa47419ed3b18a6669727374",
             "two": "0101a2a055916a0000f7857b98000001c29c55910000000000005aaa47419ed3b18a7365636f6e642076616c7565",
@@ -114,7 +115,7 @@ import PeerCacheTestTraits
             return stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
         }
         store.restart(as: run + " master_replid:305d856733337d7c52ec88de58acb6d7c6ba640c")
-        store.put(names.watermarkKey, bytes(floor))
+        store.put(names.watermarkKey, bytes(watermark))
         for (key, value) in entries { store.put(names.entry(Array(key.utf8)), bytes(value)) }
         try await withPeers(1, hasLoader: false) { peers, _ in
             let cache = ByteCache(peers[0], "c")
@@ -126,7 +127,7 @@ import PeerCacheTestTraits
             try await waitUntilFlushed(peers)
             let third = try #require(store[names.entry(Array("three".utf8))])
             #expect(third[26..<34].elementsEqual([0x5a, 0xaa, 0x47, 0x41, 0x9e, 0xd3, 0xb1, 0x8a]))
-            #expect(store[names.watermarkKey] == bytes(floor))
+            #expect(store[names.watermarkKey] == bytes(watermark))
         }
     }
 

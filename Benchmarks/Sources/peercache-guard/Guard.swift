@@ -35,8 +35,8 @@ struct Guard: AsyncParsableCommand {
                 if case .failure(let error) = result, !(error is CancellationError) { throw error }
             }
             for path in paths {
-                let verdict = path.counted > path.allowed ? "OVER LIMIT" : "ok"
-                print("\(path.name): \(path.counted) allocations, limit \(path.allowed): \(verdict)")
+                let status = path.counted > path.allowed ? "OVER LIMIT" : "ok"
+                print("\(path.name): \(path.counted) allocations, limit \(path.allowed): \(status)")
             }
             if paths.contains(where: { $0.counted > $0.allowed }) { throw ExitCode.failure }
         }

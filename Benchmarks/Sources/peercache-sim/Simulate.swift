@@ -63,8 +63,8 @@ struct Simulate: ParsableCommand {
     func run() throws {
         let shared = try HistoryRun.Shared()
         let sums = Mutex(Sums(next: seed))
-        let (clock, began) = (ContinuousClock(), ContinuousClock.now)
-        let end = minutes.map { began + .seconds(Double($0) * 60) }
+        let (clock, start) = (ContinuousClock(), ContinuousClock.now)
+        let end = minutes.map { start + .seconds(Double($0) * 60) }
         let threads = trace ? 1 : threads ?? ProcessInfo.processInfo.activeProcessorCount
         DispatchQueue.concurrentPerform(iterations: threads) { _ in
             while end.map({ clock.now < $0 }) ?? true, let seed = sums.withLock({ take(&$0) }) {
@@ -73,7 +73,7 @@ struct Simulate: ParsableCommand {
         }
         let result = sums.withLock { $0 }
         if hash { return print(String(result.hash, radix: 16)) }
-        try finish(result, clock.now - began)
+        try finish(result, clock.now - start)
     }
 
     private func take(_ sums: inout Sums) -> UInt64? {

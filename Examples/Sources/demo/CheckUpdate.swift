@@ -26,22 +26,22 @@ struct CheckUpdate: Check {
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
         let ids = Array(try stage.takeProducts(Self.updates))
-        var seen: [Propagation] = []
+        var propagations: [Propagation] = []
         for (index, id) in ids.enumerated() {
-            seen += try await Self.update(id, through: shops[index % shops.count], shops: shops)
+            propagations += try await Self.update(id, through: shops[index % shops.count], shops: shops)
         }
-        let stale = seen.compactMap(\.staleFor), late = stale.filter { $0 > Self.stalenessMax }.count
-        let never = seen.filter { $0.delay == nil }.count
-        let delays = seen.compactMap { $0.delay?.milliseconds }.sorted()
+        let stale = propagations.compactMap(\.staleFor), late = stale.filter { $0 > Self.stalenessMax }.count
+        let never = propagations.filter { $0.delay == nil }.count
+        let delays = propagations.compactMap { $0.delay?.milliseconds }.sorted()
         let median = delays.isEmpty ? 0 : delays[delays.count / 2]
         return CheckOutcome(
             passed: late == 0 && never == 0,
-            detail: "\(Self.updates) updates, \(seen.count) first reads on other instances: \(stale.count) stale, "
+            detail: "\(Self.updates) updates, \(propagations.count) first reads on other instances: \(stale.count) stale, "
                 + "\(late) still stale after \(decimal(Self.stalenessMax.milliseconds, 0)) ms, "
                 + "new value visible after \(decimal(median, 1)) ms (median), \(decimal(delays.last ?? 0, 1)) ms (max)"
                 + (never > 0 ? "; \(never) still stale after \(Self.timeout)" : ""),
             figures: [
-                "updates": Double(Self.updates), "nextAnswers": Double(seen.count), "oldAnswers": Double(stale.count),
+                "updates": Double(Self.updates), "nextAnswers": Double(propagations.count), "oldAnswers": Double(stale.count),
                 "lateAnswers": Double(late), "neverNew": Double(never),
                 "newAfterMillisecondsMedian": median, "newAfterMillisecondsMax": delays.last ?? 0,
             ])

@@ -74,7 +74,7 @@ struct Demo: AsyncParsableCommand {
         var exitCode: Int32 = 0
         switch end {
         case .finished: break
-        case .failed(let why): report.complete(DemoRun.checks, reason: why)
+        case .failed(let reason): report.complete(DemoRun.checks, reason: reason)
         case .timeIsUp: report.complete(DemoRun.checks, reason: "did not finish within \(seconds) seconds")
         case .interrupted(let signal):
             report.complete(DemoRun.checks, reason: "interrupted")

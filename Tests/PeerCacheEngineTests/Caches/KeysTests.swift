@@ -43,8 +43,8 @@ import PeerCacheTestTraits
             #expect(try await caches[0].keys(from: .max).next == nil)
             #expect(try await caches[0].keys(from: .min).keys.sorted() == first.keys.sorted())
             // Listing a cache that the other peers have not registered succeeds and finds no keys.
-            let alone = peers[1].cache("alone", key: Int.self, value: String.self)
-            #expect(try await all(alone).isEmpty)
+            let localOnly = peers[1].cache("alone", key: Int.self, value: String.self)
+            #expect(try await all(localOnly).isEmpty)
         }
     }
 
@@ -64,9 +64,9 @@ import PeerCacheTestTraits
             for key in 0..<300 { try await caches[key % 4].set(key, "v") }
             for key in 0..<100 { try await caches[key % 4].remove(key) }
             // For key 299, one of the three voters misses a removal. For key 300, one misses a value.
-            let core = caches[0].untyped, stamp = core.cluster.mint(above: .zero)
+            let untyped = caches[0].untyped, stamp = untyped.cluster.mint(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
-                let voters = core.cluster.table.routing.replicas(core.hash(key.keyBytes), copies: 3)
+                let voters = untyped.cluster.table.routing.replicas(untyped.hash(key.keyBytes), copies: 3)
                 return voters.compactMap { voter in caches.first { $0.untyped.cluster.me == voter }?.untyped }
             }
             for voter in voters(of: 299).prefix(2) {

@@ -59,7 +59,7 @@ import PeerCacheTestTraits
                 try #require(keys.count == 20)
                 #expect(peers[0].snapshot().journalEntries == 20)
             }
-            try await eventually("the owner is gone and the writes are replayed") {
+            try await eventually("the owner is removed and the writes are replayed") {
                 peers.allSatisfy { $0.snapshot().memberCount == 2 } && peers[0].snapshot().journalEntries == 0
                     && peers[0].cluster.counters.value(.journalReplays) == 20
             }
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
                 }
                 try #require(keys.count == 20)
             }
-            try await eventually("the owner is gone and the writes are replayed") {
+            try await eventually("the owner is removed and the writes are replayed") {
                 peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                     && peers[0].snapshot().journalEntries == 0
             }

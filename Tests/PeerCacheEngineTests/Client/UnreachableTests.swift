@@ -64,8 +64,8 @@ import PeerCacheTestTraits
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
         let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
         peer.cluster.life.enter(.discovering(peer.transport, waitingEnds: nil))
-        let alone = try Placement.build(members: [PlacementMember(id: peer.cluster.me)], digest: 1, ranks: 1)
-        peer.cluster.table.publish(Routing(placement: alone, me: peer.cluster.me, view: nil))
+        let singleMember = try Placement.build(members: [PlacementMember(id: peer.cluster.me)], digest: 1, ranks: 1)
+        peer.cluster.table.publish(Routing(placement: singleMember, me: peer.cluster.me, view: nil))
         #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
         #expect(await outcome { try await sessions.getIfPresent(1) } == "peerUnreachable")
     }

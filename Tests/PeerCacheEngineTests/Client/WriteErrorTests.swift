@@ -21,10 +21,10 @@ import PeerCacheTestTraits
     }
 
     /// Publishes a placement in which a nonexistent peer owns all keys.
-    private func assignAllKeysToNonexistentPeer(_ core: Cluster) throws {
+    private func assignAllKeysToNonexistentPeer(_ cluster: Cluster) throws {
         let nonexistent = PlacementMember(id: PeerID(high: 1, low: 1))
         let placement = try Placement.build(members: [nonexistent], digest: 0x6057, ranks: 1)
-        core.table.publish(Routing(placement: placement, me: core.me, view: core.table.routing.view))
+        cluster.table.publish(Routing(placement: placement, me: cluster.me, view: cluster.table.routing.view))
     }
 
     /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys.
@@ -73,12 +73,12 @@ import PeerCacheTestTraits
 
     /// The keys are retried individually, and none of the retries reaches an owner.
     @Test func unansweredSetManyIsIndeterminate() async throws {
-        try await withOwner(requestTimeout: .milliseconds(500)) { core, cache, owner, _ in
+        try await withOwner(requestTimeout: .milliseconds(500)) { cluster, cache, owner, _ in
             // These values do not fit in one request.
             let values = Dictionary(uniqueKeysWithValues: (0..<100).map { ($0, String(repeating: "v", count: 10_000)) })
             let write = Task { try await cache.setMany(values) }
             try await eventually("the owner receives the write") { owner.count(of: .setMany) == 1 }
-            try assignAllKeysToNonexistentPeer(core)
+            try assignAllKeysToNonexistentPeer(cluster)
             try await expectError(.indeterminate) { try await write.value }
         }
     }
@@ -117,18 +117,19 @@ import PeerCacheTestTraits
 
     /// The connection to a killed owner can be closed but still listed in the directory.
     @Test func writeIsRetriedIfConnectionIsAlreadyClosed() async throws {
-        try await withOwner(requestTimeout: .seconds(20), script: { $0 == .look ? .absent : .ok }) { core, cache, owner, _ in
+        try await withOwner(requestTimeout: .seconds(20), script: { $0 == .look ? .absent : .ok }) { cluster, cache, owner, _ in
             let writes: [@Sendable () async throws -> Void] = [
                 { try await cache.set(1, "v") }, { try await cache.remove(1) }, { try await cache.update(1) { $0 = "v" } },
             ]
             for write in writes {
                 try await eventually("there is a connection") {
-                    core.directory.connection(to: owner.id)?.state.withLock(\.isClosed) == false
+                    cluster.directory.connection(to: owner.id)?.state.withLock(\.isClosed) == false
                 }
-                let closedConnection = try #require(core.directory.connection(to: owner.id)), errors = core.counters.value(.peerErrors)
+                let closedConnection = try #require(cluster.directory.connection(to: owner.id)),
+                    errors = cluster.counters.value(.peerErrors)
                 closedConnection.closed()
                 let writing = Task { try await write() }
-                try await eventually("the write fails on the closed connection") { core.counters.value(.peerErrors) > errors }
+                try await eventually("the write fails on the closed connection") { cluster.counters.value(.peerErrors) > errors }
                 closedConnection.channel.close(promise: nil)
                 try await writing.value
             }
@@ -137,10 +138,10 @@ import PeerCacheTestTraits
 
     /// The first attempt was sent and not answered, so it may have been applied whatever happens to the retry.
     @Test func writeStaysIndeterminateIfRetryCannotBeSent() async throws {
-        try await withOwner(requestTimeout: .seconds(2)) { core, cache, owner, connection in
+        try await withOwner(requestTimeout: .seconds(2)) { cluster, cache, owner, connection in
             let write = Task { try await cache.set(1, "v") }
             try await eventually("the owner receives the write") { owner.count(of: .set) == 1 }
-            try assignAllKeysToNonexistentPeer(core)
+            try assignAllKeysToNonexistentPeer(cluster)
             connection.close(.idle)
             let error = try await expectError(.indeterminate) { try await write.value }
             #expect((error?.underlying as? PeerCacheError)?.code == .peerUnreachable)
@@ -176,9 +177,9 @@ import PeerCacheTestTraits
     @Test func writeWithTooFewAcknowledgementsIsIndeterminate() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(100) }) { peers in
             try await ScriptedPeer.join(peers[0], weight: 1) { replica, _ in
-                let core = peers[0].cluster
+                let cluster = peers[0].cluster
                 let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-                let owned = (0..<100).filter { core.table.routing.owner(cache.untyped.hash($0.keyBytes)) == core.me }
+                let owned = (0..<100).filter { cluster.table.routing.owner(cache.untyped.hash($0.keyBytes)) == cluster.me }
                 let key = try #require(owned.first)
                 let hashed = cache.untyped.key(key.keyBytes)
                 try await expectError(.indeterminate) { try await cache.set(key, "v") }

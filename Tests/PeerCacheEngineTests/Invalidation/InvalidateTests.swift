@@ -69,12 +69,12 @@ import PeerCacheTestTraits
     /// If there are too many pending keys to track individually, the whole cache is cleared.
     @Test func tooManyPendingKeysClearTheCache() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.untyped
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), untyped = cache.untyped
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
-                cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
-            for key in 0..<1_000 { invalidations.enqueue(.key(OwnedKey(core.key(key.keyBytes), of: core))) }
-            #expect(invalidations.pendingCount < 100 && invalidations.covers(core.key(1.keyBytes), of: core))
+                cluster: untyped.cluster, caches: untyped.replicator.caches, lease: untyped.replicator.lease, bytesMax: 10_000)
+            for key in 0..<1_000 { invalidations.enqueue(.key(OwnedKey(untyped.key(key.keyBytes), of: untyped))) }
+            #expect(invalidations.pendingCount < 100 && invalidations.covers(untyped.key(1.keyBytes), of: untyped))
             #expect(await invalidations.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
         }
@@ -101,15 +101,16 @@ import PeerCacheTestTraits
     /// If a key is invalidated again after a retry or a write has begun, the new invalidation stays pending when that operation ends.
     @Test func laterInvalidationStaysPending() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.untyped, key = core.key(1.keyBytes)
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), untyped = cache.untyped,
+                key = untyped.key(1.keyBytes)
             let invalidations = PendingRemovals(
-                cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
-            invalidations.enqueue(.key(OwnedKey(key, of: core)))
+                cluster: untyped.cluster, caches: untyped.replicator.caches, lease: untyped.replicator.lease, bytesMax: 10_000)
+            invalidations.enqueue(.key(OwnedKey(key, of: untyped)))
             let mark = invalidations.sequenceNumber
-            invalidations.enqueue(.key(OwnedKey(key, of: core)))
-            invalidations.forget(key, of: core, upTo: mark)
-            #expect(invalidations.covers(key, of: core))
-            invalidations.forget(key, of: core, upTo: invalidations.sequenceNumber)
+            invalidations.enqueue(.key(OwnedKey(key, of: untyped)))
+            invalidations.forget(key, of: untyped, upTo: mark)
+            #expect(invalidations.covers(key, of: untyped))
+            invalidations.forget(key, of: untyped, upTo: invalidations.sequenceNumber)
             #expect(invalidations.isIdle)
         }
     }

@@ -100,9 +100,9 @@ import PeerCacheTestTraits
             _ = try await expectError(.indeterminate) { try await caches[0].removeAll(taggedAnyOf: ["a", "b"]) }
             #expect(cluster.peers[1].engine.store.tagLog.latestClock(in: caches[1].untyped.index) > 0)
             // No request is sent after the deadline.
-            let core = caches[0].untyped, before = cluster.peers[1].engine.store.tagLog.version
+            let untyped = caches[0].untyped, before = cluster.peers[1].engine.store.tagLog.version
             _ = try await expectError(.indeterminate) {
-                try await PeerCacheError.converting { try await core.removeAll(tagged: [core.tagNames.hash("c")], until: 0) }
+                try await PeerCacheError.converting { try await untyped.removeAll(tagged: [untyped.tagNames.hash("c")], until: 0) }
             }
             #expect(cluster.peers[1].engine.store.tagLog.version == before)
             try await cluster.resume(cluster.peers[2])

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
 
     /// Returns the milliseconds from stamp to expiry for each key, and checks that all replicas agree on the expiry.
     private func lifetimes(_ keys: [Int], _ fixture: LoadingFixture) async throws -> [Int] {
-        var lives: [Int] = []
+        var ttls: [Int] = []
         for key in keys {
             var expiries: [(stamp: Stamp, expiry: Tick?)] = []
             try await eventually("all replicas have key \(key)") {
@@ -28,15 +28,15 @@ import PeerCacheTestTraits
                 Issue.record("key \(key) has no expiry")
                 continue
             }
-            lives.append(Int(Tick(milliseconds: stamp.milliseconds).distance(to: expiry)) * Int(Tick.milliseconds))
+            ttls.append(Int(Tick(milliseconds: stamp.milliseconds).distance(to: expiry)) * Int(Tick.milliseconds))
         }
-        return lives
+        return ttls
     }
 
-    private func expectJitter(_ lives: [Int], sourceLocation: SourceLocation = #_sourceLocation) {
+    private func expectJitter(_ ttls: [Int], sourceLocation: SourceLocation = #_sourceLocation) {
         // The bounds allow for the store's 64 ms clock resolution, and for the delay between sending a batch and storing it.
-        #expect(lives.allSatisfy { 29_800...60_064 ~= $0 }, "\(lives)", sourceLocation: sourceLocation)
-        #expect(Set(lives.map { $0 / 3_000 }).count >= 8, "\(lives)", sourceLocation: sourceLocation)
+        #expect(ttls.allSatisfy { 29_800...60_064 ~= $0 }, "\(ttls)", sourceLocation: sourceLocation)
+        #expect(Set(ttls.map { $0 / 3_000 }).count >= 8, "\(ttls)", sourceLocation: sourceLocation)
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func valuesStoredTogetherExpireAtDifferentTimes(kind: LoadingFixture.Kind) async throws {

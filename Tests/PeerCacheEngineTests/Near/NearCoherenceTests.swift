@@ -76,18 +76,18 @@ private final class Number: Sendable {
     /// The write happens after the owner has read the value without the store's lock, and before it has finished its response.
     @Test(arguments: [3, 5000]) func valueReplacedDuringReadIsInvalidated(bytes: Int) async throws {
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers), core = caches[0].untyped
-            let key = core.key(try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first).keyBytes)
+            let caches = try await caches(peers), untyped = caches[0].untyped
+            let key = untyped.key(try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first).keyBytes)
             @Sendable func write(_ letter: UInt8) -> Bool {
                 let value = Content.value(ByteBuffer(repeating: letter, count: bytes), ttl: nil, isFill: false)
-                return if case .replicate = core.owner.store(KeyOwner.Write(content: value), to: key).step { true } else { false }
+                return if case .replicate = untyped.owner.store(KeyOwner.Write(content: value), to: key).step { true } else { false }
             }
             let reader = try #require(PeerID(peers[1].id).flatMap { peers[0].cluster.directory.connection(to: $0) })
             try #require(write(1))
             key.withView { key in
                 var wire = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 (wire.id, wire.key) = (.max, key.bytes)  // No caller waits for this ID.
-                let request = CacheRequest(IncomingMessage(wire, on: reader), cache: core, callers: peers[0].engine.callers)
+                let request = CacheRequest(IncomingMessage(wire, on: reader), cache: untyped, callers: peers[0].engine.callers)
                 let isAnswered = request.respondWithStoredValue(keepsNear: true) { write(2) }
                 #expect(isAnswered && peers[0].snapshot().invalidationsSent == 1)
             }
@@ -126,10 +126,10 @@ private final class Number: Sendable {
                 try await eventually("all agree on three members") {
                     ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
                 }
-                var moved = 0, kept = 0
+                var moved = 0, cached = 0
                 for key in 0..<300 {
                     if try await caches[0].explain(key).owner == before[key] {
-                        if caches[0].peek(key) == "old" { kept += 1 }
+                        if caches[0].peek(key) == "old" { cached += 1 }
                         continue
                     }
                     moved += 1
@@ -139,7 +139,7 @@ private final class Number: Sendable {
                     try await thirdCache.set(key, "new")
                     try await eventually("key \(key)") { try await caches[0].get(key) == "new" }
                 }
-                #expect(moved > 50 && kept > 100, "\(moved) keys changed owner; \(kept) of the others stayed in the near cache")
+                #expect(moved > 50 && cached > 100, "\(moved) keys changed owner; \(cached) of the others stayed in the near cache")
             }
         }
     }
@@ -152,8 +152,8 @@ private final class Number: Sendable {
             for key in keys { try await caches[0].set(key, "old") }
             for key in keys { try await caches[1].expect(key, "old") }
             try await eventually("near-cache entries are invalidated") { peers[1].snapshot().invalidationsReceived > 100 }
-            let kept = keys.filter { caches[1].peek($0) != nil }.count
-            #expect(kept > 500 && kept <= 1024, "\(kept) of \(keys.count)")
+            let cached = keys.filter { caches[1].peek($0) != nil }.count
+            #expect(cached > 500 && cached <= 1024, "\(cached) of \(keys.count)")
             #expect(peers[0].snapshot().sharersDisplaced > 100)
             for key in keys { try await caches[0].set(key, "new") }
             for key in keys { try await eventually("key \(key)") { try await caches[1].get(key) == "new" } }
@@ -189,7 +189,7 @@ private final class Number: Sendable {
     /// Runs `body` with a scripted owner and two of its keys, both of which are already in the near cache.
     ///
     /// The owner answers reads with the value "v", stamp 1, and the invalidation sequence number that is passed to `body`. When it is asked
-    /// for a key's current stamp, it reports the clock value in `held`.
+    /// for a key's current stamp, it reports the clock value in `ownerClock`.
     private func withScriptedOwner(
         ownerClock: Number = Number(0), _ body: (CachePeer, Cache<Int, String>, ScriptedPeer, Number, (Int, Int)) async throws -> Void
     ) async throws {
@@ -287,12 +287,12 @@ private final class Number: Sendable {
     }
 
     @Test func staleHitsAreCountedAmongTheSamples() async throws {
-        let held = Number(0)
-        try await withScriptedOwner(ownerClock: held) { peer, cache, owner, number, keys in
+        let ownerClock = Number(0)
+        try await withScriptedOwner(ownerClock: ownerClock) { peer, cache, owner, number, keys in
             /// Makes one near-cache hit and waits until it is compared with the owner's stamp. Earlier hits may be sampled along with it.
             /// Returns `true` if all samples were stale, `false` if none were, and `nil` otherwise.
             func isStale(_ clock: UInt64) async throws -> Bool? {
-                held.value = clock
+                ownerClock.value = clock
                 let before = try #require(peer.snapshot().caches["near"])
                 #expect(cache.peek(keys.0) == "v")
                 try await eventually("the hit is sampled") {

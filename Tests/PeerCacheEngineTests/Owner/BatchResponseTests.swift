@@ -13,8 +13,8 @@ import PeerCacheTestTraits
     /// Reads four keys from an owner that answers `getMany` with `block`, and every single-key `get` with 9.
     /// - Parameter status: The status of the response to `getMany`.
     /// - Returns: The sorted values, and the number of keys that were requested individually.
-    private func readFourKeys(_ block: [UInt8], _ status: ResponseStatus = .ok) async throws -> (values: [UInt8], alone: Int) {
-        var values: [UInt8] = [], alone = 0
+    private func readFourKeys(_ block: [UInt8], _ status: ResponseStatus = .ok) async throws -> (values: [UInt8], singleReads: Int) {
+        var values: [UInt8] = [], singleReads = 0
         try await withCluster(of: 1) { peers in
             let options = CacheOptions(copies: 1, nearFor: .zero)
             let cache = peers[0].cache("many", key: Int.self, value: [UInt8].self, options: options)
@@ -38,12 +38,12 @@ import PeerCacheTestTraits
                 for key in 0..<100 where keys.count < 4 {
                     if try await cache.explain(key).owner == owner.id.description { keys.append(key) }
                 }
-                defer { alone = owner.count(of: .get) }
+                defer { singleReads = owner.count(of: .get) }
                 let found = try await cache.getMany(keys + keys)
                 values = found.values.flatMap { $0 }.sorted()
             }
         }
-        return (values, alone)
+        return (values, singleReads)
     }
 
     /// A key that the batch response reports as missing must not be requested again individually.
@@ -76,14 +76,14 @@ import PeerCacheTestTraits
 
     @Test func keysOmittedFromResponseAreRequestedIndividually() async throws {
         let nothing = try await readFourKeys([])
-        #expect(nothing.values == [9, 9, 9, 9] && nothing.alone == 4)
+        #expect(nothing.values == [9, 9, 9, 9] && nothing.singleReads == 4)
         let some = try await readFourKeys(item(2, [1]) + absent(0))
-        #expect(some.values == [1, 9, 9] && some.alone == 2)
+        #expect(some.values == [1, 9, 9] && some.singleReads == 2)
     }
 
     @Test func outOfRangeAndTruncatedItemsAreIgnored() async throws {
         let odd = try await readFourKeys(item(4, [7]) + item(65_535, [7]) + item(1, [1]) + item(1, [2]) + item(3, [7, 7]).dropLast())
-        #expect(odd.values == [2, 9, 9, 9] && odd.alone == 3)
+        #expect(odd.values == [2, 9, 9, 9] && odd.singleReads == 3)
     }
 
     /// Retrying each key individually would add to the owner's load.

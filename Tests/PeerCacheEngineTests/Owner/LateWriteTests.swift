@@ -16,10 +16,10 @@ import PeerCacheTestTraits
         _ content: Content, of key: Int, at owner: CachePeer, by caller: Cache<Int, String>, startOffset milliseconds: Int64,
         deadline: UInt32
     ) async throws -> ResponseStatus {
-        let core = caller.untyped, now = Int64(ClusterClock.wallMilliseconds)
+        let untyped = caller.untyped, now = Int64(ClusterClock.wallMilliseconds)
         let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
-        let message = core.message(.write(begun: stamp, fence: .zero, keepsNear: false), key: key.keyBytes, content: content)
-        return try await send(message, from: core.cluster, to: owner, timeoutMilliseconds: deadline)
+        let message = untyped.message(.write(begun: stamp, fence: .zero, keepsNear: false), key: key.keyBytes, content: content)
+        return try await send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: deadline)
     }
 
     /// Sends a request whose declared timeout is independent of how long this test waits for the response.
@@ -66,13 +66,13 @@ import PeerCacheTestTraits
     /// The first attempt of a `set` is stuck on a connection. The caller repeats it on another one, and then removes the key.
     @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
-            let core = cache.untyped, first = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
+            let untyped = cache.untyped, first = Stamp(clock: untyped.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
-                let message = core.message(.write(begun: begun, fence: fence, keepsNear: false), key: key.keyBytes, content: content)
+                let message = untyped.message(.write(begun: begun, fence: fence, keepsNear: false), key: key.keyBytes, content: content)
                 // Without a deadline, only the fence can reject the attempt.
-                return try await self.send(message, from: core.cluster, to: owner, timeoutMilliseconds: 0)
+                return try await self.send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: 0)
             }
-            let later = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0)
+            let later = Stamp(clock: untyped.cluster.clock.mint(above: 0), origin: 0)
             #expect(try await send(content, begun: later, fence: first) == .ok)
             try await cache.remove(key)
             #expect(try await send(content, begun: first, fence: .zero) == .notOwner)

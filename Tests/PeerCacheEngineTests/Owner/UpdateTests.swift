@@ -75,14 +75,14 @@ import PeerCacheTestTraits
             func value(_ byte: UInt8) -> Content { .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false) }
             for other in [value(2), .tombstone()] {
                 try await cache.set(7, 1)
-                let look = try #require(await owner.readForUpdate(at: key))
+                let versioned = try #require(await owner.readForUpdate(at: key))
                 _ = owner.store(KeyOwner.Write(content: other), to: key)
-                #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: look), to: key).status == .overtaken)
+                #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: versioned), to: key).status == .overtaken)
             }
-            let look = try #require(await owner.readForUpdate(at: key))
-            #expect(look.found == nil)
+            let versioned = try #require(await owner.readForUpdate(at: key))
+            #expect(versioned.found == nil)
             try await cache.removeAll()
-            #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: look), to: key).status == .overtaken)
+            #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: versioned), to: key).status == .overtaken)
         }
     }
 
@@ -110,19 +110,19 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
             let key = try owned(by: peers[0], caches[0].untyped), hashed = caches[0].untyped.key(key.keyBytes)
-            func held() -> EntryInfo? { hashed.withView { caches[0].untyped.storedInfo($0) } }
+            func storedInfo() -> EntryInfo? { hashed.withView { caches[0].untyped.storedInfo($0) } }
             for cache in caches {
                 #expect(try await cache.touch(key) == nil)
                 try await cache.set(key, 5)
-                let first = try #require(held())
+                let first = try #require(storedInfo())
                 #expect(try await cache.touch(key) == 5)
-                #expect(held() == first, "less than an eighth of the TTL has elapsed")
+                #expect(storedInfo() == first, "less than an eighth of the TTL has elapsed")
                 #expect(try await cache.touch(key, ttl: .seconds(1_200)) == 5)
-                let second = try #require(held())
+                let second = try #require(storedInfo())
                 #expect(second.stamp > first.stamp && second.valueBytes == first.valueBytes)
                 #expect(try #require(first.expiry).distance(to: try #require(second.expiry)) > 1_000)
                 try await cache.touch(key, ttl: .seconds(100))
-                #expect(try #require(first.expiry).distance(to: try #require(held()?.expiry)) < 0)
+                #expect(try #require(first.expiry).distance(to: try #require(storedInfo()?.expiry)) < 0)
                 #expect(try await cache.touch(key, ttl: .zero) == 5)
                 #expect(try await cache.get(key) == nil)
             }

@@ -18,10 +18,11 @@ import PeerCacheTestTraits
     /// The majority confirms a crash long before the owner's lease for reads has ended.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
-            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
+            let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(isolated),
+                routing = isolated.cluster.table.routing
             let keys = (0..<1_000).filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }, key = keys[0]
-            lone.partition(from: others.compactMap(\.address))
-            for peer in others { peer.partition(from: [lone.address].compactMap(\.self)) }
+            isolated.partition(from: others.compactMap(\.address))
+            for peer in others { peer.partition(from: [isolated.address].compactMap(\.self)) }
             try await eventually("the successor has acknowledged a write", seconds: 90) {
                 (try? await Self.rows(others[0]).set(key, "successor")) != nil
             }
@@ -65,15 +66,16 @@ import PeerCacheTestTraits
 
     @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
-            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
+            let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(isolated),
+                routing = isolated.cluster.table.routing
             let keys = Array((0...).lazy.filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }.prefix(3))
             for key in keys { try await rows.set(key, "old") }
-            try await eventually("the replicas have the values") { lone.snapshot().journalEntries == 0 }
+            try await eventually("the replicas have the values") { isolated.snapshot().journalEntries == 0 }
 
-            lone.partition(from: others.compactMap(\.address))
-            for peer in others { peer.partition(from: [lone.address].compactMap(\.self)) }
+            isolated.partition(from: others.compactMap(\.address))
+            for peer in others { peer.partition(from: [isolated.address].compactMap(\.self)) }
             try await eventually("the connections are closed") {
-                others.allSatisfy { lone.cluster.directory.connection(to: $0.cluster.me) == nil }
+                others.allSatisfy { isolated.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
             async let removal: Void = rows.invalidate(keys[0])
             async let write: Void? = try? rows.set(keys[1], "new")
@@ -141,16 +143,16 @@ import PeerCacheTestTraits
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]
-            let core = caller.engine, cache = Self.rows(caller).untyped
-            let number = try #require((0..<1_000).first { core.cluster.table.routing.owner(cache.hash($0.keyBytes)) == owner.cluster.me })
+            let engine = caller.engine, cache = Self.rows(caller).untyped
+            let number = try #require((0..<1_000).first { engine.cluster.table.routing.owner(cache.hash($0.keyBytes)) == owner.cluster.me })
             caller.partition(from: others.compactMap(\.address))
             for peer in others { peer.partition(from: [caller.address].compactMap(\.self)) }
-            try await eventually("the caller's lease has lapsed") { !core.replicator.lease.isHeld }
+            try await eventually("the caller's lease has lapsed") { !engine.replicator.lease.isHeld }
 
-            core.pendingRemovals.enqueue(.older(OwnedKey(cache.key(number.keyBytes), of: cache), than: core.cluster.mint(above: .zero)))
-            #expect(await !core.pendingRemovals.drain(within: .seconds(1)))
+            engine.pendingRemovals.enqueue(.older(OwnedKey(cache.key(number.keyBytes), of: cache), than: engine.cluster.mint(above: .zero)))
+            #expect(await !engine.pendingRemovals.drain(within: .seconds(1)))
             try await cluster.heal()
-            try await eventually("the replay is confirmed") { core.pendingRemovals.isIdle }
+            try await eventually("the replay is confirmed") { engine.pendingRemovals.isIdle }
         }
     }
 }

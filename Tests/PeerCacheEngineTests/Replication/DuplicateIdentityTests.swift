@@ -37,9 +37,9 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [true, false]) func laterPeerGeneratesNewID(meet: Bool) async throws {
-        try await withTwins(dialsFirst: meet) { twins in
-            let third = twins.third, first = twins.first, second = twins.second
+    @Test(arguments: [true, false]) func laterPeerGeneratesNewID(dialsFirst: Bool) async throws {
+        try await withTwins(dialsFirst: dialsFirst) { duplicates in
+            let third = duplicates.third, first = duplicates.first, second = duplicates.second
             let peers = [third, first, second]
             let options = CacheOptions(nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
                     return found == "new \(number)"
                 }
             }
-            for await event in twins.events {
+            for await event in duplicates.events {
                 guard case .duplicateIdentity(let old, let new) = event else { continue }
                 #expect(old == Self.id.description && new == second.id)
                 break

@@ -88,7 +88,7 @@ import PeerCacheTestTraits
             let caches = peers.map { cache($0, loads, copies: 1) }
             for peer in peers { _ = cache(peer, loads, copies: 3, name: "many") }
             for key in 0..<keys { try await caches[0].set(key, "set \(key)") }
-            func raiseFloors(_ peers: [CachePeer]) {
+            func raiseWatermarks(_ peers: [CachePeer]) {
                 for peer in peers {
                     let stamp = peer.cluster.mint(above: .zero)
                     for slot in Slot.all {
@@ -105,7 +105,7 @@ import PeerCacheTestTraits
                     all.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 4 && $0.snapshot().slotsOwed == 0 }
                 }
                 #expect(fourth.snapshot().caches["c"]?.entries ?? 0 > keys / 8)
-                raiseFloors(all)
+                raiseWatermarks(all)
                 try await newest.expect(0, "set 0")
             }
             try await eventually("three members are ready") {
@@ -203,11 +203,11 @@ import PeerCacheTestTraits
             }
             var unknown = 0
             for key in 0..<50 {
-                let bytes = key.keyBytes, core = caches[0].untyped, hash = core.hash(bytes)
+                let bytes = key.keyBytes, untyped = caches[0].untyped, hash = untyped.hash(bytes)
                 let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
                 // Before the cache was registered, the peers held slots for two replicas.
                 try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
-                    switch await core.fetch(core.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
+                    switch await untyped.fetch(untyped.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
                     case .unknown: !isOwnedByOther
                     case .absent: isOwnedByOther
                     case .held, .refused: false
@@ -256,21 +256,21 @@ import PeerCacheTestTraits
             try await fill(caches[0])
             try await eventually("both peers store all keys") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
             // Write directly to the owner's store, so that the replica misses these writes.
-            let core = peers[0].engine, untyped = caches[0].untyped, pulled = peers[1].cluster.counters.value(.bytesPulled)
+            let engine = peers[0].engine, untyped = caches[0].untyped, pulled = peers[1].cluster.counters.value(.bytesPulled)
             var changed: [Int] = []
             for key in 0..<Self.keys where changed.count < 50 {
                 let bytes = key.keyBytes, hash = untyped.hash(bytes)
-                guard core.cluster.routing.isOwned(hash) else { continue }
+                guard engine.cluster.routing.isOwned(hash) else { continue }
                 let content: Content =
                     changed.count.isMultiple(of: 2) ? .tombstone() : .value(.init(string: "new \(key)"), ttl: nil, isFill: false)
                 _ = untyped.owner.store(KeyOwner.Write(content: content), to: untyped.key(bytes))
-                core.replicator.missed(hash, by: peers[1].cluster.me)
+                engine.replicator.missed(hash, by: peers[1].cluster.me)
                 changed.append(key)
             }
             try await eventually("the replica has fetched the missed writes") {
                 changed.enumerated().allSatisfy { position, key in
-                    let held = caches[1].untyped.storedValue(caches[1].untyped.key(key.keyBytes))
-                    return position.isMultiple(of: 2) ? held == nil : held?.bytes == .init(string: "new \(key)")
+                    let stored = caches[1].untyped.storedValue(caches[1].untyped.key(key.keyBytes))
+                    return position.isMultiple(of: 2) ? stored == nil : stored?.bytes == .init(string: "new \(key)")
                 }
             }
             try await eventually("the transfer is counted") { peers[1].cluster.counters.value(.bytesPulled) > pulled }

@@ -206,25 +206,25 @@ import PeerCacheTestTraits
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = (Self.sessions($0), loading($0)) })
         {
             cluster in
-            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), key = keys(1, ownedBy: lone)[0]
+            let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), key = keys(1, ownedBy: isolated)[0]
             try await set([key], to: 5, at: others[0])
             try await loading(others[0]).expect(0, 1)
-            lone.partition(from: others.compactMap(\.address))
-            for peer in others { peer.partition(from: [lone.address].compactMap(\.self)) }
-            try await eventually("each side has declared the other dead", seconds: 90) { lone.membersPresent.ids.count == 1 }
+            isolated.partition(from: others.compactMap(\.address))
+            for peer in others { peer.partition(from: [isolated.address].compactMap(\.self)) }
+            try await eventually("each side has declared the other dead", seconds: 90) { isolated.membersPresent.ids.count == 1 }
             try await waitUntilSettled(others)
             #expect(try await increment(key, at: others[0]) == 6)
 
             version.withLock { $0 = 2 }
-            async let read = expectError(.peerUnreachable) { _ = try await Self.sessions(lone).get(key) }
-            async let update = expectError(.peerUnreachable) { try await increment(key, at: lone) }
-            try await loading(lone).expect(0, 2)
-            await loading(lone).invalidate(0)
+            async let read = expectError(.peerUnreachable) { _ = try await Self.sessions(isolated).get(key) }
+            async let update = expectError(.peerUnreachable) { try await increment(key, at: isolated) }
+            try await loading(isolated).expect(0, 2)
+            await loading(isolated).invalidate(0)
             _ = try await (read, update)
-            #expect(!lone.readiness.isReady)
+            #expect(!isolated.readiness.isReady)
 
             try await cluster.heal()
-            #expect(try await values([key], at: lone) == [6])
+            #expect(try await values([key], at: isolated) == [6])
             try await eventually("the queued invalidation has arrived") { try await loading(others[0]).get(0) == 2 }
         }
     }
@@ -277,9 +277,9 @@ import PeerCacheTestTraits
             try await start(configuration) { caller in
                 try await waitUntilSettled([owner, caller])
                 try await eventually("one connection is left") { owner.cluster.directory.connectionCount(to: caller.cluster.me) == 1 }
-                let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me)), room = 1 << 30
+                let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me)), capacity = 1 << 30
                 await withCheckedContinuation { taken in
-                    connection.reserve(for: room, answering: .max, isRetainedByQueue: false) { taken.resume() }
+                    connection.reserve(for: capacity, answering: .max, isRetainedByQueue: false) { taken.resume() }
                 }
                 try await withThrowingTaskGroup(of: String?.self) { group in
                     for key in keys { group.addTask { [cache = large(caller)] in try await cache.get(key) } }
@@ -290,7 +290,7 @@ import PeerCacheTestTraits
                         try await eventually("the owner has released keys") {
                             keys.contains { large(owner).untyped.storedValue(large(owner).untyped.key($0.keyBytes)) == nil }
                         }
-                        connection.releaseReservation(room: room)
+                        connection.releaseReservation(room: capacity)
                         var hits = 0
                         for try await found in group where found == value { hits += 1 }
                         #expect(hits == keys.count)

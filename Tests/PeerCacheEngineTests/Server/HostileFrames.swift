@@ -145,8 +145,8 @@ extension GossipMessage {
     /// The member records in this message, which include the members' addresses.
     fileprivate var records: [MemberRecord] {
         switch self {
-        case .ping(_, _, let claims), .ack(_, _, let claims), .nack(_, let claims), .relay(_, _, let claims), .updates(_, let claims):
-            claims.compactMap(\.record)
+        case .ping(_, _, let updates), .ack(_, _, let updates), .nack(_, let updates), .relay(_, _, let updates), .updates(_, let updates):
+            updates.compactMap(\.record)
         case .sync(let members): members.map(\.record)
         case .accusation, .digest, .ranges, .summary, .fetch, .unreachable: []
         }

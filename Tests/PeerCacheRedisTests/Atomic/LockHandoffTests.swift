@@ -95,7 +95,7 @@ import PeerCacheTestTraits
                     try await perform(change, peers, .init()) {
                         try await waitForTransfers()
                         isRunning.withLock { $0 = false }
-                        try await eventually("the clients have ended") { transfers.withLock { $0 } < 0 }
+                        try await eventually("the clients have finished") { transfers.withLock { $0 } < 0 }
                     }
                 }
                 try await withClients(8, of: Array(ports.prefix(2))) { index, client in
@@ -137,10 +137,10 @@ import PeerCacheTestTraits
             let port = try RedisPort(peers[0], port: 0, databases: ["zero"]), cache = ByteCache(peers[0], "zero")
             let services = ServiceGroup(services: [port], logger: Logger(label: "test"))
             async let stopped: Void = services.run()
-            try await eventually("the port listens") { port.address != nil }
+            try await eventually("the port is listening") { port.address != nil }
             try await RespClient.connected(to: port.address) { client in
                 try await client.write(["MSET"] + (0..<count).flatMap { ["k\($0)", "1"] })
-                try await eventually("the writes have begun") { cache.cache.counters.value(.sets) > 0 }
+                try await eventually("the writes have started") { cache.cache.counters.value(.sets) > 0 }
             }
             await services.triggerGracefulShutdown()
             try await stopped

@@ -125,8 +125,8 @@ import PeerCacheTestTraits
                 try await client.expect("SET a 1", .ok)
                 try await client.expect("MGET a b c", .list([.string("1"), .null, .null]))
             }
-            let core = ByteCache(peers[0], "zero").cache
-            let hits = core.counters.value(.ownHits) + core.counters.value(.peerHits), misses = core.counters.misses
+            let untyped = ByteCache(peers[0], "zero").cache
+            let hits = untyped.counters.value(.ownHits) + untyped.counters.value(.peerHits), misses = untyped.counters.misses
             #expect(hits == 1 && misses == 2)
         }
     }

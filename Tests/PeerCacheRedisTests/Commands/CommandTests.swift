@@ -64,7 +64,7 @@ import PeerCacheTestTraits
     @Test func deletingMissingKeyStillWritesRemoval() {
         var state = KeyState(nil)
         #expect(KeyOperation.remove.run(&state) == .integer(0))
-        guard case .remove = state.change else { Issue.record("it leaves no trace: \(state.change)"); return }
+        guard case .remove = state.change else { Issue.record("expected a removal, got \(state.change)"); return }
     }
 
     @Test func getrangeAndSetrangeMatchRedis() throws {
@@ -199,9 +199,9 @@ import PeerCacheTestTraits
         #expect(try other.execute("HELLO 3").hasPrefix("-NOAUTH HELLO must be called"))
         #expect(try other.execute("HELLO 3 AUTH default sesame").hasPrefix("%7|"))
         // An unauthenticated client may only send small commands.
-        let stranger = try EmbeddedRedisClient(password: "sesame")
-        #expect(try stranger.send("*11\r\n") == "-ERR Protocol error: unauthenticated multibulk length\r\n")
-        #expect(!stranger.isOpen)
+        let unauthenticated = try EmbeddedRedisClient(password: "sesame")
+        #expect(try unauthenticated.send("*11\r\n") == "-ERR Protocol error: unauthenticated multibulk length\r\n")
+        #expect(!unauthenticated.isOpen)
     }
 
     @Test func unsupportedCommandsAndHTTPRequestsAreRejected() throws {
@@ -255,12 +255,12 @@ import PeerCacheTestTraits
         var limits = ServerLimits()
         (limits.valueBytesMax, limits.valueLimit) = (64 << 10, "the limit is 65536")
         let conversation = try EmbeddedRedisClient(limits: limits), one = String(repeating: "a", count: 40_000), other = "b" + one
-        for (command, life) in [(["RPUSH", "l"], "TTL l"), (["SADD", "s"], "TTL s"), (["ZADD", "z", "1"], "TTL z")] {
+        for (command, ttlCommand) in [(["RPUSH", "l"], "TTL l"), (["SADD", "s"], "TTL s"), (["ZADD", "z", "1"], "TTL z")] {
             #expect(try conversation.ask(command + [one]) == ":1|")
             let refusal = try conversation.ask(command + [other])
             #expect(refusal.hasPrefix("-ERR the value would be 80") && refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
             // Check with `TTL`, because a large collection is read in a task, which `EmbeddedRedisClient` does not wait for.
-            #expect(try conversation.execute(life) == ":-1|")
+            #expect(try conversation.execute(ttlCommand) == ":-1|")
         }
         #expect(try conversation.ask(["HSET", "h", "a", one]) == ":1|")
         #expect(try conversation.ask(["HSET", "h", "b", one]).hasPrefix("-ERR the value would be 80"))

@@ -120,17 +120,17 @@ import PeerCacheTestTraits
         try await withPorts(3) { _, ports in
             try await RespClient.connected(to: ports[0].address) { client in
                 func value(_ number: Int) -> String { String(repeating: "v", count: number % 10 == 0 ? 100_000 : 10) + "\(number)" }
-                for life in ["", " EX 100"] {
-                    try await client.send((0..<200).map { "SET k\($0) \(life.count)\r\n" }.joined())
+                for expiry in ["", " EX 100"] {
+                    try await client.send((0..<200).map { "SET k\($0) \(expiry.count)\r\n" }.joined())
                     for _ in 0..<200 { try await client.expectReply(.ok) }
                     for number in 0..<200 where number % 10 == 0 { try await client.write(["SET", "k\(number)", value(number)]) }
-                    try await client.send((0..<200).map { $0 % 10 == 0 ? "" : "SET k\($0) \(value($0))\(life)\r\n" }.joined())
+                    try await client.send((0..<200).map { $0 % 10 == 0 ? "" : "SET k\($0) \(value($0))\(expiry)\r\n" }.joined())
                     for _ in 0..<200 { try await client.expectReply(.ok) }
                     try await client.send((0..<201).map { "GET k\($0)\r\n" }.joined() + "TTL k1\r\n")
                     for number in 0..<200 { try await client.expectReply(.string(value(number))) }
                     try await client.expectReply(.null)
                     // Allow a wide range, because several seconds can pass on a busy machine.
-                    let ttl = try await client.reply(), expected: ClosedRange<Int64> = life.isEmpty ? (-1)...(-1) : 50...100
+                    let ttl = try await client.reply(), expected: ClosedRange<Int64> = expiry.isEmpty ? (-1)...(-1) : 50...100
                     #expect(expected.map(Reply.integer).contains(ttl))
                 }
             }

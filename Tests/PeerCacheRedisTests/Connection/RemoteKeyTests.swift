@@ -108,7 +108,7 @@ import PeerCacheTestTraits
             for command in ["SET k v", "MULTI", "PEXPIREAT k 9223372036854775807", "EXPIRETIME k", "PEXPIRETIME k", "TTL k"] {
                 _ = try await client.execute(command)
             }
-            guard case .list(let replies) = try await client.execute("EXEC") else { Issue.record("no list"); return }
+            guard case .list(let replies) = try await client.execute("EXEC") else { Issue.record("expected an array reply"); return }
             #expect(replies.count == 4 && replies.allSatisfy { if case .integer(let number) = $0 { number > 0 } else { false } })
         }
     }
@@ -248,7 +248,7 @@ import PeerCacheTestTraits
                 "CONFIG SET a b", .error("ERR only CONFIG GET is supported. PeerCache is configured by the program that runs it"))
             try await client.expect("CONFIG GET databases", .list([.string("databases"), .string("2")]))
             guard case .bytes(let info) = try await client.execute("INFO server replication") else {
-                Issue.record("no text")
+                Issue.record("expected a bulk string reply")
                 return
             }
             #expect(String(buffer: info).contains("redis_version:7.2.4\r\n") && String(buffer: info).contains("role:master\r\n"))

@@ -40,17 +40,17 @@ import PeerCacheTestTraits
     }
 
     @Test func sequenceNumbersStayValidAsRepliesAreDrained() {
-        var queue = ReplyQueue(), open: [Int] = [], got = 0
+        var queue = ReplyQueue(), open: [Int] = [], received = 0
         for number in 0..<1000 {
             open.append(queue.start(.nothing, .two))
             guard number % 3 == 2 else { continue }
             for index in [1, 0] { queue.finish(open[index], .integer(Int64(open[index]))) }
             open.removeFirst(2)
             for reply in drain(&queue) {
-                #expect(reply == .integer(Int64(got)))
-                got += 1
+                #expect(reply == .integer(Int64(received)))
+                received += 1
             }
         }
-        #expect(got > 600)
+        #expect(received > 600)
     }
 }

@@ -13,11 +13,11 @@ import PeerCacheTestTraits
         try await withPorts(2) { _, ports in
             try await withClients(4, of: ports) { index, client in
                 for round in 0..<5 {
-                    let key = "k\(index)-\(round)", began = ContinuousClock.now
+                    let key = "k\(index)-\(round)", start = ContinuousClock.now
                     try await client.expect("SET \(key) 1 NX PX 50", .ok)
                     try await eventually("the key expires") { try await client.execute("SET \(key) 1 NX") == .ok }
                     // A slow machine can only increase this duration, so the check is not flaky.
-                    #expect(began.duration(to: .now) >= .milliseconds(50))
+                    #expect(start.duration(to: .now) >= .milliseconds(50))
                 }
             }
         }
@@ -55,17 +55,17 @@ import PeerCacheTestTraits
     /// A counter with a long expiry is written every 50 ms while its remaining TTL drops from above the default TTL to below it.
     @Test func explicitExpiryIsNeverMistakenForDefault() {
         let policy = ExpiryPolicy(defaultTTL: .seconds(10)), value = ByteBuffer(string: "1")
-        var held = ByteCache.Entry(value: value, ttl: .seconds(20))
+        var entry = ByteCache.Entry(value: value, ttl: .seconds(20))
         for step in 1..<400 {
             let now = Stamp(clock: UInt64(step * 50) << 16, origin: 0), left = Duration.milliseconds(20_000 - step * 50)
-            held.ttl = left
-            #expect(!policy.value(held, readAt: now).hasDefaultTTL, "\(left)")
-            if case .store(_, let ttl, let tags) = policy.change(.replace(value), of: held, hasDefaultTTL: false) {
+            entry.ttl = left
+            #expect(!policy.value(entry, readAt: now).hasDefaultTTL, "\(left)")
+            if case .store(_, let ttl, let tags) = policy.change(.replace(value), of: entry, hasDefaultTTL: false) {
                 #expect(ttl == left)
-                held.tags = tags
+                entry.tags = tags
             }
-            held.stamp = now
+            entry.stamp = now
         }
-        #expect(held.tags.isEmpty)
+        #expect(entry.tags.isEmpty)
     }
 }

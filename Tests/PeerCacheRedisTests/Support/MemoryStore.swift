@@ -149,7 +149,7 @@ final class MemoryStore: KeyStore {
             try await store.change(key) { _ in (change, ()) }
         }
         func countReads() {}
-        func release(except kept: Set<[UInt8]>) {}
+        func release(except retained: Set<[UInt8]>) {}
     }
 
     var now: Stamp { .zero }
@@ -169,8 +169,8 @@ final class MemoryStore: KeyStore {
 
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard isOwner else { return nil }
-        guard let held = values.withLock({ $0[key] }) else { return false }
-        held.value.withUnsafeReadableBytes(body)
+        guard let stored = values.withLock({ $0[key] }) else { return false }
+        stored.value.withUnsafeReadableBytes(body)
         return true
     }
 

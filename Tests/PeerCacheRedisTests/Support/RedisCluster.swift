@@ -51,7 +51,7 @@ func withPorts(
             let (peer, port) = try makeNode(joining: peers.first, connectionsMax: connectionsMax, options: options, configure: configure)
             group.addTask { try await peer.run() }
             group.addTask { try await port.run() }
-            try await eventually("both listen") { peer.address != nil && port.address != nil }
+            try await eventually("the peer and the Redis port are listening") { peer.address != nil && port.address != nil }
             peers.append(peer)
             ports.append(port)
         }

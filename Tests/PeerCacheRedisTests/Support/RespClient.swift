@@ -105,10 +105,10 @@ final class RespClient {
                 return reply
             }
             rest = ByteBuffer()
-            let news = channel.eventLoop.makePromise(of: Void.self)
-            inbox.wait(news)
+            let waiter = channel.eventLoop.makePromise(of: Void.self)
+            inbox.wait(waiter)
             channel.read()
-            try await news.futureResult.get()
+            try await waiter.futureResult.get()
             guard var more = inbox.take() else { throw ConnectionClosed() }
             received.writeBuffer(&more)
         }
@@ -165,7 +165,7 @@ private final class Inbox: ChannelInboundHandler, Sendable {
     }
 
     /// Completes the promise once bytes are available or the connection has closed.
-    func wait(_ news: EventLoopPromise<Void>) { updateAndNotify { $0.waiter = news } }
+    func wait(_ waiter: EventLoopPromise<Void>) { updateAndNotify { $0.waiter = waiter } }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
@@ -175,12 +175,12 @@ private final class Inbox: ChannelInboundHandler, Sendable {
     func channelInactive(context: ChannelHandlerContext) { updateAndNotify { $0.isEnded = true } }
 
     private func updateAndNotify(_ change: (inout State) -> Void) {
-        let news: EventLoopPromise<Void>? = state.withLock { state in
+        let waiter: EventLoopPromise<Void>? = state.withLock { state in
             change(&state)
             guard state.isEnded || state.bytes.readableBytes > 0 else { return nil }
             defer { state.waiter = nil }
             return state.waiter
         }
-        news?.succeed()
+        waiter?.succeed()
     }
 }

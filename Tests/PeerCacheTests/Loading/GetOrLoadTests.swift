@@ -75,12 +75,12 @@ import PeerCacheTestTraits
     @Test(arguments: [true, false]) func readThatSharesACancelledGetOrLoadDoesNotMiss(isOwner: Bool) async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             let cache = try #require(fixture.caches.first { $0.untyped.replicator.isServing($0.untyped.hash(1.keyBytes)) == isOwner })
-            let core = cache.untyped, key = core.key(1.keyBytes)
-            guard case .lease(let lease) = await core.joinLoad(key, callerCanLoad: true) else { throw Failure() }
-            async let read = core.joinLoad(key, callerCanLoad: false)
+            let untyped = cache.untyped, key = untyped.key(1.keyBytes)
+            guard case .lease(let lease) = await untyped.joinLoad(key, callerCanLoad: true) else { throw Failure() }
+            async let read = untyped.joinLoad(key, callerCanLoad: false)
             try await waitForCoalescedReads(fixture, 1)
             try await cache.set(1, "row")
-            _ = await core.end(lease, of: key, .abandoned)
+            _ = await untyped.end(lease, of: key, .abandoned)
             switch await read {
             case .value(let value): #expect(isOwner && value.bytes.readableBytes == 3)
             case .notServing: #expect(!isOwner)

@@ -9,15 +9,15 @@ import PeerCacheTestTraits
 @Suite(.simulated) struct LoadedTests {
     /// A loader that returns a preset result and records the previous values passed to it.
     private final class Source: Sendable {
-        private let state = Lock<(next: Loaded<String>, told: [String?])>((Loaded(nil), []))
+        private let state = Lock<(next: Loaded<String>, previous: [String?])>((Loaded(nil), []))
 
-        var previousValues: [String?] { state.withLock { $0.told } }
+        var previousValues: [String?] { state.withLock { $0.previous } }
 
         func setResult(_ next: Loaded<String>) { state.withLock { $0.next = next } }
 
         func load(_ old: String?) -> Loaded<String> {
             state.withLock { state in
-                state.told.append(old)
+                state.previous.append(old)
                 return state.next
             }
         }

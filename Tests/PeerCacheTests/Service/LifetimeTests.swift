@@ -63,11 +63,11 @@ import PeerCacheTestTraits
             for id in 0..<4 {
                 gate.close()
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    let impatient = Task { try await caches[0].get(id) }
+                    let cancelled = Task { try await caches[0].get(id) }
                     for cache in caches { group.addTask { try await cache.expect(id, "row \(id)") } }
                     try await eventually("the load runs") { peers.contains { $0.snapshot().caches["slow"]?.loadsRunning == 1 } }
-                    impatient.cancel()
-                    await #expect(throws: CancellationError.self) { try await impatient.value }
+                    cancelled.cancel()
+                    await #expect(throws: CancellationError.self) { try await cancelled.value }
                     gate.open()
                     try await group.waitForAll()
                 }

@@ -34,12 +34,12 @@ package struct RegisterHistory: Sendable {
     /// for more than 63 events.
     package var isLinearizable: Bool {
         guard events.count < 64 else { return false }
-        let certain = events.indices.reduce(UInt64(0)) { events[$1].end < .max ? $0 | 1 << UInt64($1) : $0 }
+        let completed = events.indices.reduce(UInt64(0)) { events[$1].end < .max ? $0 | 1 << UInt64($1) : $0 }
         var seen: Set<State> = []  // Never iterated, to keep runs deterministic.
         var stack = [State(done: 0, value: nil)]
         var steps = 0
         while let state = stack.popLast() {
-            if state.done & certain == certain { return true }
+            if state.done & completed == completed { return true }
             guard seen.insert(state).inserted else { continue }
             steps += 1
             if steps > Self.stepsMax { return false }

@@ -151,27 +151,27 @@ package struct ScriptedQuorum {
     /// Makes the operation time out.
     package mutating func giveUp(_ id: Int) { quorum.giveUp(id) }
 
-    /// Runs a write whose stamp query reaches only `asked` and whose value reaches only `reached`. Its other messages stay in flight.
+    /// Runs a write whose stamp query reaches only `queried` and whose value reaches only `reached`. Its other messages stay in flight.
     @discardableResult package mutating func set(
-        _ value: Int?, key: Int = 0, at caller: Int, asking asked: [Int], reaching reached: [Int]? = nil, ttlMilliseconds: Int? = nil
+        _ value: Int?, key: Int = 0, at caller: Int, asking queried: [Int], reaching reached: [Int]? = nil, ttlMilliseconds: Int? = nil
     ) -> Int {
         let id = beginSet(value, key: key, at: caller, ttlMilliseconds: ttlMilliseconds)
-        drive(id, asking: asked, reaching: reached ?? asked)
+        drive(id, asking: queried, reaching: reached ?? queried)
         return id
     }
 
     /// Like ``set(_:key:at:asking:reaching:ttlMilliseconds:)``, but returns the outcome of the write.
-    package mutating func write(_ value: Int?, at caller: Int, asking asked: [Int], reaching reached: [Int]? = nil) -> Outcome {
-        let id = set(value, at: caller, asking: asked, reaching: reached)
+    package mutating func write(_ value: Int?, at caller: Int, asking queried: [Int], reaching reached: [Int]? = nil) -> Outcome {
+        let id = set(value, at: caller, asking: queried, reaching: reached)
         return outcome(id)
     }
 
-    /// Advances an operation, delivering its queries only to `asked` and its writes only to `reached`.
-    package mutating func drive(_ id: Int, asking asked: [Int], reaching reached: [Int]) {
+    /// Advances an operation, delivering its queries only to `queried` and its writes only to `reached`.
+    package mutating func drive(_ id: Int, asking queried: [Int], reaching reached: [Int]) {
         let mayArrive = { (message: Envelope) in
             guard message.operation == id else { return false }
             switch message.kind {
-            case .query: return asked.contains(message.to)
+            case .query: return queried.contains(message.to)
             case .apply: return reached.contains(message.to)
             default: return true
             }
@@ -218,9 +218,9 @@ package struct ScriptedQuorum {
 }
 
 extension ScriptedQuorum.Envelope {
-    init(_ held: SimulatedQuorum.InFlightMessage) {
-        (from, to) = (held.from, held.to)
-        switch held.message {
+    init(_ message: SimulatedQuorum.InFlightMessage) {
+        (from, to) = (message.from, message.to)
+        switch message.message {
         case .seal: kind = .seal
         case .sealed: kind = .sealed
         case .pull: kind = .pull

@@ -144,8 +144,8 @@ extension SimulatedCluster {
             recordViolation("peer \(number) is not quiescent long after the last fault")
         }
         checkTables()
-        for verdict in falsePositives where !verdict.isExcused {
-            recordViolation("peer \(verdict.observer) declared \(verdict.subject) dead (\(verdict.cause)) although no fault affected it")
+        for death in falsePositives where !death.isExcused {
+            recordViolation("peer \(death.observer) declared \(death.subject) dead (\(death.cause)) although no fault affected it")
         }
         if counts.messages == 0 || present.count > 1 && counts.joined == 0 { recordViolation("the run exercised nothing") }
         if !scenario.faults.isEmpty, counts.faultsApplied == 0 { recordViolation("no fault had a target") }

@@ -101,11 +101,11 @@ extension SimulatedCluster {
 
     // MARK: Paused and slow processes
 
-    func submit(_ held: SimulatedPeer.PendingInput, _ peer: SimulatedPeer) {
+    func submit(_ input: SimulatedPeer.PendingInput, _ peer: SimulatedPeer) {
         guard peer.isUp else { return }
-        if peer.isPaused { return peer.pendingInputs.append(held) }
-        guard peer.maxInputDelay > 0 || !peer.pendingInputs.isEmpty else { return handle(held, at: peer) }
-        peer.pendingInputs.append(held)
+        if peer.isPaused { return peer.pendingInputs.append(input) }
+        guard peer.maxInputDelay > 0 || !peer.pendingInputs.isEmpty else { return handle(input, at: peer) }
+        peer.pendingInputs.append(input)
         peer.busyUntil = max(time, peer.busyUntil) + random.duration(0...max(1, peer.maxInputDelay))
         network.schedule(.slow(process: peer.number), at: peer.busyUntil)
     }
@@ -116,15 +116,15 @@ extension SimulatedCluster {
         peer.isPaused = false
         let ticksFirst = random.next() & 1 == 0
         if ticksFirst, let deadline = peer.deadline, deadline <= time { input(.tick, to: peer) }
-        let held = peer.pendingInputs
+        let pending = peer.pendingInputs
         peer.pendingInputs.removeAll()
-        for item in held { handle(item, at: peer) }
+        for item in pending { handle(item, at: peer) }
         peer.wakesAt = nil
         setTimer(of: peer)
     }
 
-    private func handle(_ held: SimulatedPeer.PendingInput, at peer: SimulatedPeer) {
-        switch held {
+    private func handle(_ pending: SimulatedPeer.PendingInput, at peer: SimulatedPeer) {
+        switch pending {
         case .connected(let stream):
             guard stream.ends[0].stage == .connected else { return }
             network.send(.hello, bytes: 128, on: stream, from: 0)

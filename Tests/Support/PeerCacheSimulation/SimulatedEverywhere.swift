@@ -321,7 +321,7 @@ package struct SimulatedEverywhere {
         guard let call = calls[id], peers[call.to].isAlive else { return }
         guard !peers[call.to].isOld else { return send(.reply(id, .unaware), call.to, call.from) }
         follow(call.to)
-        let held = peers[call.to].machine.latestStamp, value = Reply.value(held, peers[call.to].held)
+        let stamp = peers[call.to].machine.latestStamp, value = Reply.value(stamp, peers[call.to].held)
         switch peers[call.to].machine.handleComparison(by: peers[call.from].id, call.stamp, digest: call.digest) {
         case .newer: send(.reply(id, value), call.to, call.from)
         case .behind where call.isSecond: send(.reply(id, .none), call.to, call.from)
@@ -329,7 +329,7 @@ package struct SimulatedEverywhere {
             calls[id]?.isSecond = true
             self.call(call.to, call.from, answers: id)
         case .same(let agrees): send(.reply(id, .same(agrees: agrees || mistake == .confirmsToAll)), call.to, call.from)
-        case .unknownMember: send(.reply(id, mistake == .answersStrangers && held > call.stamp ? value : .stranger), call.to, call.from)
+        case .unknownMember: send(.reply(id, mistake == .answersStrangers && stamp > call.stamp ? value : .stranger), call.to, call.from)
         }
     }
 

@@ -12,8 +12,8 @@ extension SimulatedNetwork {
 
     /// Writes a payload to the socket at `end`.
     func send(_ payload: StreamPayload, bytes: Int, on stream: SimulatedStream, from end: Int) {
-        let here = stream.ends[end].host, there = stream.ends[1 - end].host
-        if stream.ends[end].sender.isIdle, quality.isLossless, !isCut(from: here, to: there), !isCut(from: there, to: here) {
+        let local = stream.ends[end].host, remote = stream.ends[1 - end].host
+        if stream.ends[end].sender.isIdle, quality.isLossless, !isCut(from: local, to: remote), !isCut(from: remote, to: local) {
             let count = Int64(max(1, (bytes + StreamSender.segmentBytes - 1) / StreamSender.segmentBytes))
             wireBytes += Int64(bytes + Self.recordBytes) + count * Int64(Self.headerBytes)
             accountForDelayedAck(stream, end, isSending: true)
@@ -65,7 +65,7 @@ extension SimulatedNetwork {
 
     /// Accounts for pure acknowledgements on lossless links. One is counted only if no data is sent back within 40 ms.
     private func accountForDelayedAck(_ stream: SimulatedStream, _ end: Int, isSending: Bool) {
-        if let owed = stream.ends[end].unacknowledgedSince, time - owed > Self.acknowledgeDelay {
+        if let unacknowledgedSince = stream.ends[end].unacknowledgedSince, time - unacknowledgedSince > Self.acknowledgeDelay {
             wireBytes += Int64(Self.headerBytes)
             stream.ends[end].unacknowledgedSince = nil
         }
@@ -88,9 +88,9 @@ extension SimulatedNetwork {
             guard isOpen(stream, end) else { return refuseData(stream, end) }
             accountForDelayedAck(stream, end, isSending: false)
             report(.delivered(payload, stream, end: end))
-        case .packet(let packet, let stream, let end, let below, let held):
+        case .packet(let packet, let stream, let end, let below, let sacked):
             guard !hosts[stream.ends[end].host].isLost else { return }
-            arrived(packet, stream, end, below: below, held: held)
+            arrived(packet, stream, end, below: below, held: sacked)
         case .senderTimer(let stream, let end, let at):
             guard stream.ends[end].timerSetFor == at else { return }
             stream.ends[end].timerSetFor = nil
@@ -168,10 +168,10 @@ extension SimulatedNetwork {
 
     /// Handles a SYN at the listening host.
     private func handleSyn(_ stream: SimulatedStream) {
-        let here = stream.ends[1].host, from = stream.ends[0].host
+        let local = stream.ends[1].host, from = stream.ends[0].host
         switch stream.ends[1].stage {
         case .none:
-            let host = hosts[here]
+            let host = hosts[local]
             if host.refusesInbound || host.refusedHosts.contains(from) { return transmit(.reset, stream, to: 0) }
             guard host.process >= 0 else {
                 return host.acceptsForDead ? transmit(.synAck, stream, to: 0) : transmit(.reset, stream, to: 0)

@@ -53,8 +53,8 @@ extension SimulatedQuorum {
     mutating func synchronize(_ one: Int, _ other: Int) {
         let version = max(peers[one].version, peers[other].version)
         guard version >= 0, side[one] == side[other] else { return }
-        let behind = peers[one].version < peers[other].version ? one : other
-        guard tables[version].members.contains(behind) else { return }
-        schedule(.learn(behind, version: version), at: now + 1_000_000)
+        let lagging = peers[one].version < peers[other].version ? one : other
+        guard tables[version].members.contains(lagging) else { return }
+        schedule(.learn(lagging, version: version), at: now + 1_000_000)
     }
 }

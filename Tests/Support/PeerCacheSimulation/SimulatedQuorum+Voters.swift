@@ -25,9 +25,9 @@ extension SimulatedQuorum {
                 for slot in slots.slots { peers[index].store.endTransfer(slot) { _ in true } }
                 if !slots.isEmpty { peers[index].hasVoted = true }
                 trace?("\(now / 1_000) peer \(index) votes on \(slots.slots.map(\.index)) under table \(peers[index].version)")
-            case .call(let id, let question, let other):
+            case .call(let id, let request, let other):
                 guard let to = peers.firstIndex(where: { $0.id == other }) else { continue }
-                switch question {
+                switch request {
                 case .seal(let seal): send(index, to, .seal(id, PayloadEncoder.seal(seal, scenario.scheme) + number(seal.placement)))
                 case .pull(let pull): send(index, to, .pull(id, pull))
                 }
@@ -76,8 +76,8 @@ extension SimulatedQuorum {
             return step(index, .answered(id, .pulled(slots: pull.slots.count, next: 0, bytes: bytes.count)))
         }
         let context = context(index)
-        let isDoubtful = scenario.mutant != .blindFloorMerge
-        let page = bytes.withUnsafeBytes { try? peers[index].store.merge($0, request: pull, isPossiblyStale: isDoubtful, context) }
+        let isPossiblyStale = scenario.mutant != .blindFloorMerge
+        let page = bytes.withUnsafeBytes { try? peers[index].store.merge($0, request: pull, isPossiblyStale: isPossiblyStale, context) }
         guard let page else {
             problem = "a transfer batch could not be decoded"
             return

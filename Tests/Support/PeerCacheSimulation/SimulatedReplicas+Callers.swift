@@ -8,8 +8,8 @@ extension SimulatedReplicas {
 
     mutating func begin(_ id: OperationID) {
         guard let operation = operations[id] else { return }
-        let way = callerOperation(for: operation)
-        operations[id]?.callerState = way
+        let call = callerOperation(for: operation)
+        operations[id]?.callerState = call
         operations[id]?.beganAt = now
         resumeCaller(id, after: .begins)
     }
@@ -74,9 +74,9 @@ extension SimulatedReplicas {
         if let end = stallEnd(operation.caller) { return queue.push(.look(id), at: end) }
         let other = operation.waitsFor.flatMap { id in peers.firstIndex { $0.id == id } }
         let isConnected = other.map { peers[$0].isAlive && side[$0] == side[operation.caller] } ?? false
-        let hasCome = isConnected || peers[operation.caller].placement.digest != operation.requestPlacementDigest
-        guard hasCome || now >= operation.waitsUntil else { return queue.push(.look(id), at: now + Self.pollInterval) }
-        resumeCaller(id, after: .waited(wasSignalled: hasCome))
+        let hasUpdate = isConnected || peers[operation.caller].placement.digest != operation.requestPlacementDigest
+        guard hasUpdate || now >= operation.waitsUntil else { return queue.push(.look(id), at: now + Self.pollInterval) }
+        resumeCaller(id, after: .waited(wasSignalled: hasUpdate))
     }
 
     /// Handles the loss of a request or its response.

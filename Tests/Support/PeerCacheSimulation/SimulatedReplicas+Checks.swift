@@ -10,11 +10,11 @@ extension SimulatedReplicas {
         guard scenario.requiresDurability, let table, problem == nil else { return }
         statistics.checks += 1
         for key in durableStamps.indices where durableStamps[key] > .zero && now - confirmedAt[key] > Self.replicationDelayMax {
-            for holder in replicas(of: key, by: table.placement).compactMap({ id in peers.firstIndex { $0.id == id } }) {
-                let stamp = storedEntry(holder, key)?.stamp ?? .zero
+            for replica in replicas(of: key, by: table.placement).compactMap({ id in peers.firstIndex { $0.id == id } }) {
+                let stamp = storedEntry(replica, key)?.stamp ?? .zero
                 if stamp >= durableStamps[key] { continue }
                 problem =
-                    "key \(key), \(scenario.copies[cache(of: key)]) copies: peer \(holder) holds \(stamp), and \(durableStamps[key]) "
+                    "key \(key), \(scenario.copies[cache(of: key)]) copies: peer \(replica) holds \(stamp), and \(durableStamps[key]) "
                     + "was confirmed, at \(now / 1_000_000) ms"
             }
             replicatedStamps[key] = durableStamps[key]
@@ -32,12 +32,12 @@ extension SimulatedReplicas {
     mutating func forgetLost(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in durableStamps.indices where durableStamps[key] > .zero {
-            let isHeld = peers.indices.contains { peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key] }
+            let isStored = peers.indices.contains { peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key] }
             let hadCopies = scenario.ackedBy > 1 || (isSettled && replicatedStamps[key] >= durableStamps[key])
-            if hadCopies, !isHeld, scenario.copies[cache(of: key)] > 1, scenario.requiresDurability {
+            if hadCopies, !isStored, scenario.copies[cache(of: key)] > 1, scenario.requiresDurability {
                 problem = "key \(key): all copies of \(durableStamps[key]) are lost with peer \(victim), at \(now / 1_000_000) ms"
             }
-            if !hadCopies || !isHeld { durableStamps[key] = .zero }
+            if !hadCopies || !isStored { durableStamps[key] = .zero }
             replicatedStamps[key] = .zero
         }
         for key in newest.indices where latestKnownStamp(victim, key) >= newest[key] && !isKnown(key, newest[key]) {
@@ -75,25 +75,25 @@ extension SimulatedReplicas {
         checkSessionCopies()
         for key in 0..<scenario.keys {
             guard let any = table.placed.first else { return }
-            let holders = replicas(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
-            let stamps = holders.map { storedEntry($0, key)?.stamp }
+            let replicaIndices = replicas(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
+            let stamps = replicaIndices.map { storedEntry($0, key)?.stamp }
             // Anti-entropy does not compare entries near a watermark, so a silently lost removal can leave an earlier one in its place.
-            let differOnlyInRemovals = scenario.silentLosses > 0 && holders.allSatisfy { storedEntry($0, key)?.row == nil }
+            let differOnlyInRemovals = scenario.silentLosses > 0 && replicaIndices.allSatisfy { storedEntry($0, key)?.row == nil }
             if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals {
-                problem = "key \(key): replicas \(holders) differ: \(stamps)"
+                problem = "key \(key): replicas \(replicaIndices) differ: \(stamps)"
             }
             // With `ackedBy: 1`, an owner that is cut off loses its last writes, but the journal must remove the older values.
-            for (holder, stamp) in zip(holders, stamps) where scenario.sessions == 0 {
+            for (replica, stamp) in zip(replicaIndices, stamps) where scenario.sessions == 0 {
                 // The journal replaces a lost write by a removal just below it.
                 guard let stamp, stamp < (scenario.splits || scenario.pauses ? newest[key].predecessor : newest[key]) else { continue }
                 // A value may expire or lose its tag before a repair or a merge delivers it. An older tombstone then stays, which reads
                 // as the miss that every other holder returns.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
-                if mayBeUndelivered, holders.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
-                problem = "key \(key): peer \(holder) holds \(stamp) at the end, but \(newest[key]) was acknowledged"
+                if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
+                problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(newest[key]) was acknowledged"
             }
             // Clocks of two sides differ: the highest stamp wins.
-            guard !scenario.splits, let owner = holders.first, let row = storedEntry(owner, key)?.row, row < confirmed[key] else {
+            guard !scenario.splits, let owner = replicaIndices.first, let row = storedEntry(owner, key)?.row, row < confirmed[key] else {
                 continue
             }
             problem = "key \(key): version \(row) is stored at the end, but \(confirmed[key]) was written"

@@ -76,9 +76,9 @@ extension SimulatedReplicas {
         guard stallEnd(index) == nil, peers[index].version >= 0 else { return }
         peers[index].safety.progress.beginRound(clock: mint(index, above: .zero).clock)
         if peers[index].safety.asked == nil, let sent = peers[index].safety.progress.sentInRound {
-            let holders = sent.compactMap { sent in peers.firstIndex { $0.id == sent.holder } }
-            peers[index].safety.asked = holders
-            for holder in holders { send(index, holder, .askProgress(isRound: true)) }
+            let replicaIndices = sent.compactMap { sent in peers.firstIndex { $0.id == sent.holder } }
+            peers[index].safety.asked = replicaIndices
+            for replica in replicaIndices { send(index, replica, .askProgress(isRound: true)) }
             endRound(index)
         }
         replayJournal(index, holdsLease: holdsLease(index))

@@ -43,8 +43,8 @@ extension SimulatedReplicas {
         guard let row else {
             statistics.failedLoads += 1
             // Fall back to an expired value, but never to a removed one.
-            let isHolder = replicas(of: key, by: peers[index].placement).contains(peers[index].id)
-            guard let expired = access(index, key).isReadable(isReplica: isHolder) ? storedEntry(index, key, orExpired: true)?.row : nil
+            let isReplica = replicas(of: key, by: peers[index].placement).contains(peers[index].id)
+            guard let expired = access(index, key).isReadable(isReplica: isReplica) ? storedEntry(index, key, orExpired: true)?.row : nil
             else {
                 return queue.push(.begin(id), at: now + 5_000_000)
             }

@@ -44,15 +44,15 @@ extension SimulatedReplicas {
         carryOut(effects, index)
         if let placement { peers[index].placement = placement }
         for effect in effects {
-            guard case .call(let id, let question, let other) = effect, let to = self.index(of: other) else { continue }
-            switch question {
-            case .report(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots), question))
-            case .missed(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots, isMissed: true), question))
-            case .pull(let pull, _, _): send(index, to, .question(id, PayloadEncoder.pull(pull), question))
+            guard case .call(let id, let request, let other) = effect, let to = self.index(of: other) else { continue }
+            switch request {
+            case .report(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots), request))
+            case .missed(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots, isMissed: true), request))
+            case .pull(let pull, _, _): send(index, to, .question(id, PayloadEncoder.pull(pull), request))
             case .compare(let buckets):
                 let summaries = exchange(index).summaries(of: buckets, for: other, isComparable: isComparable(index))
-                send(index, to, .question(id, PayloadEncoder.compare(summaries), question))
-            case .repair(let bucket): send(index, to, .question(id, PayloadEncoder.pull(PullRequest(only: bucket)), question))
+                send(index, to, .question(id, PayloadEncoder.compare(summaries), request))
+            case .repair(let bucket): send(index, to, .question(id, PayloadEncoder.pull(PullRequest(only: bucket)), request))
             }
         }
     }
@@ -76,17 +76,17 @@ extension SimulatedReplicas {
         }
     }
 
-    mutating func answer(_ index: Int, _ requester: Int, _ bytes: [UInt8], _ question: Question) -> Response {
+    mutating func answer(_ index: Int, _ requester: Int, _ bytes: [UInt8], _ request: Question) -> Response {
         let requesterID = peers[requester].id, store = peers[index].store
-        switch question {
+        switch request {
         case .report(_, let digest), .missed(_, let digest):
-            guard peers[index].placement.digest == digest, let claim = bytes.withUnsafeBytes({ try? PayloadDecoder.reportRequest($0) })
+            guard peers[index].placement.digest == digest, let report = bytes.withUnsafeBytes({ try? PayloadDecoder.reportRequest($0) })
             else {
                 return .disagrees
             }
-            if claim.isMissed { step(index, .missed(claim.slots, reportedBy: requesterID)) }
+            if report.isMissed { step(index, .missed(report.slots, reportedBy: requesterID)) }
             var effects: [ReplicaMachine.Effect] = []
-            let answer = peers[index].machine.answer(to: claim.slots, of: requesterID, isEmpty: store.isEmpty, into: &effects)
+            let answer = peers[index].machine.answer(to: report.slots, of: requesterID, isEmpty: store.isEmpty, into: &effects)
             carryOut(effects, index)
             for key in 0..<(trace == nil ? 0 : scenario.keys) {
                 if let copy = answer.report?[slot(key)] {
@@ -107,7 +107,7 @@ extension SimulatedReplicas {
         }
     }
 
-    mutating func answered(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ question: Question, from other: Int) {
+    mutating func answered(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ request: Question, from other: Int) {
         let answer: ReplicaMachine.Response
         switch response {
         case .disagrees: answer = .placementMismatch
@@ -117,15 +117,15 @@ extension SimulatedReplicas {
                 peers[index].store.removeTags(tagRemovals[cache] ?? [], in: cache)
             }
             answer = bytes.withUnsafeBytes { exchange(index).readReport($0) { _, _ in } }
-        case .bytes(let bytes): answer = bytes.withUnsafeBytes { read($0, answering: question, id, at: index, from: other) }
+        case .bytes(let bytes): answer = bytes.withUnsafeBytes { read($0, answering: request, id, at: index, from: other) }
         }
         step(index, .answered(id, answer))
     }
 
     private mutating func read(
-        _ bytes: UnsafeRawBufferPointer, answering question: Question, _ id: ReplicaMachine.CallID, at index: Int, from other: Int
+        _ bytes: UnsafeRawBufferPointer, answering request: Question, _ id: ReplicaMachine.CallID, at index: Int, from other: Int
     ) -> ReplicaMachine.Response {
-        switch question {
+        switch request {
         case .report, .missed: return .none
         case .compare: return (try? PayloadDecoder.differences(bytes)).map { .differ($0) } ?? .none
         case .pull(let pull, _, _):
@@ -155,7 +155,7 @@ extension SimulatedReplicas {
         for key in page.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
             if let (stamp, row) = storedEntry(other, key) { apply(index, key, stamp, row) }
         }
-        for floor in page.watermarks { peers[index].store.raiseFloor(floor) }
+        for watermark in page.watermarks { peers[index].store.raiseFloor(watermark) }
     }
 
     // MARK: Tracing

@@ -96,8 +96,8 @@ extension SimulatedReplicas {
         // Every frame carries the sender's clock.
         _ = peers[to].clock.merge(reading(from), wallMilliseconds: wall(to), offsetMillisecondsMax: 10_000)
         switch message {
-        case .question(let id, let bytes, let question): send(to, from, .answer(id, answer(to, from, bytes, question), question))
-        case .answer(let id, let bytes, let question): answered(to, id, bytes, question, from: from)
+        case .question(let id, let bytes, let request): send(to, from, .answer(id, answer(to, from, bytes, request), request))
+        case .answer(let id, let bytes, let request): answered(to, id, bytes, request, from: from)
         case .renew(let sentAt): if OwnershipLease.grantsRenewal(to: member(from, at: to)) { send(to, from, .renewed(sentAt: sentAt)) }
         case .renewed(let sentAt): updateLease(to) { [voter = peers[from].id] in $0.renew(by: voter, sentAt: sentAt, now: $1) }
         case .apply(let key, let stamp, let row): apply(to, key, stamp, row)
@@ -346,8 +346,8 @@ extension SimulatedReplicas {
     }
 
     mutating func copy(_ index: Int, _ key: Int, _ stamp: Stamp, _ row: Int?) {
-        for holder in replicas(of: key, by: peers[index].placement) where holder != peers[index].id {
-            if let other = peers.firstIndex(where: { $0.id == holder }) { send(index, other, .apply(key: key, stamp, row: row)) }
+        for replica in replicas(of: key, by: peers[index].placement) where replica != peers[index].id {
+            if let other = peers.firstIndex(where: { $0.id == replica }) { send(index, other, .apply(key: key, stamp, row: row)) }
         }
     }
 
@@ -364,10 +364,10 @@ extension SimulatedReplicas {
 
     private mutating func fetched(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ stamp: Stamp, _ row: Int?) {
         guard peers[index].isAlive else { return handleLostRequest(operation) }
-        let isKept = Array("\(key)".utf8).withUnsafeBytes {
+        let wouldStore = Array("\(key)".utf8).withUnsafeBytes {
             peers[index].store.wouldKeep(id(key), $0.bytes, stamp: stamp, version: 0, tags: tags(of: key))
         }
-        if let row, isKept {
+        if let row, wouldStore {
             statistics.warm += 1
             return send(index, caller, .got(operation, row: row, isHit: true))
         }

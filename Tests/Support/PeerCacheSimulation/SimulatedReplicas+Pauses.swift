@@ -21,7 +21,7 @@ extension SimulatedReplicas {
         side[peer] = 1
         trace?("\(now / 1_000_000) peer \(peer) stands still")
         for key in confirmedAt.indices where now - confirmedAt[key] < Self.inFlightWindow && isOwner(peer, key) {
-            for holder in replicas(of: key, by: peers[peer].placement) { peers[peer].machine.markDirty(slot(key), at: holder) }
+            for replica in replicas(of: key, by: peers[peer].placement) { peers[peer].machine.markDirty(slot(key), at: replica) }
         }
         for key in durableStamps.indices where isOwner(peer, key) { allowLossIfUnreplicated(peer, has: key) }
         now += Self.failureDetection
@@ -50,11 +50,11 @@ extension SimulatedReplicas {
         self.pause = nil
         side[pause.peer] = 0
         for key in durableStamps.indices {
-            let holders = replicas(of: key, by: table.placement).compactMap { id in peers.firstIndex { $0.id == id } }
-            let isHeld = holders.allSatisfy { index in
+            let replicaIndices = replicas(of: key, by: table.placement).compactMap { id in peers.firstIndex { $0.id == id } }
+            let isStored = replicaIndices.allSatisfy { index in
                 storedEntry(index, key).map { $0.row != nil && $0.stamp >= durableStamps[key] } ?? false
             }
-            stampsAtResume[key] = isHeld ? durableStamps[key] : .zero
+            stampsAtResume[key] = isStored ? durableStamps[key] : .zero
         }
         let members = table.placed + [pause.peer]
         publish(placed: members, present: members, digest: peers[pause.peer].placement.digest)

@@ -62,10 +62,10 @@ extension SimulatedReplicas {
         for (number, count) in counts.enumerated().suffix(scenario.sessions) where count.sure > 0 {
             let key = scenario.keys + number
             guard count.logout != .unknown, now - count.changedAt > 100_000_000 else { continue }
-            for holder in replicas(of: key, by: table.placement).compactMap(index(of:))
-            where (storedEntry(holder, key)?.row == nil) != (count.logout == .acknowledged) {
+            for replica in replicas(of: key, by: table.placement).compactMap(index(of:))
+            where (storedEntry(replica, key)?.row == nil) != (count.logout == .acknowledged) {
                 let text = count.logout == nil ? "is missing" : "is back after its logout"
-                problem = "session \(key) \(text) at peer \(holder), at \(now / 1_000_000) ms"
+                problem = "session \(key) \(text) at peer \(replica), at \(now / 1_000_000) ms"
             }
         }
     }

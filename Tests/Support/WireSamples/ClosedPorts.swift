@@ -29,11 +29,11 @@ package enum ClosedPorts {
         address.sin_family = sa_family_t(AF_INET)
         address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
         var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let isHeld = withUnsafeMutableBytes(of: &address) { bytes in
+        let isBound = withUnsafeMutableBytes(of: &address) { bytes in
             let pointer = bytes.assumingMemoryBound(to: sockaddr.self).baseAddress!
             return bind(descriptor, pointer, size) == 0 && getsockname(descriptor, pointer, &size) == 0
         }
-        precondition(isHeld, "could not bind a loopback port: errno \(errno)")
+        precondition(isBound, "could not bind a loopback port: errno \(errno)")
         return PeerAddress(host: "127.0.0.1", port: UInt16(bigEndian: address.sin_port))
     }
 }

@@ -45,10 +45,10 @@ struct CrashScenarios {
         }
         let name = "crash.\(size).\(loss)%", basis = "\(crashes) crashes"
         let p99 = size == 2 ? 1.3 : size == 1000 ? 1 : loss == 0 ? 0.8 : loss <= 5 ? 1 : size == 3 ? 4 : 1.5
-        let isUsual = size > 2 && size < 1000 && loss == 0
-        let last = isUsual ? 1.0 : size == 1000 ? 1.2 : nil
+        let isTypical = size > 2 && size < 1000 && loss == 0
+        let last = isTypical ? 1.0 : size == 1000 ? 1.2 : nil
         return [
-            GossipFigure("\(name).p50", times.seconds(atPercent: 50), "s", bar: isUsual ? 0.7 : nil, basis: basis),
+            GossipFigure("\(name).p50", times.seconds(atPercent: 50), "s", bar: isTypical ? 0.7 : nil, basis: basis),
             GossipFigure("\(name).p99", times.seconds(atPercent: 99), "s", bar: p99, basis: basis),
             GossipFigure("\(name).slowest", slowest.seconds(atPercent: 99), "s", bar: last, basis: basis),
         ]

@@ -27,11 +27,11 @@ public enum GossipBars {
                 group.addTask { (number, cell()) }
             }
             for _ in 0..<max(1, threads) { start(&group) }
-            while let (number, figures) = await group.next() {
-                done[number] = figures
+            while let (number, measurements) = await group.next() {
+                done[number] = measurements
                 start(&group)
                 while let next = done.removeValue(forKey: reported) {
-                    for figure in next { report(figure) }
+                    for measurement in next { report(measurement) }
                     reported += 1
                 }
             }

@@ -75,8 +75,8 @@ struct OtherScenarios {
                 cluster.apply(.start(seat))
             }
             cluster.advance(by: 201_000_000)
-            let took = cluster.advance(upTo: 60 * second) { $0.placementsAgree } ?? 60 * second
-            if seat % 3 == 0 { seen = max(seen, Double(took) / 1e9) }
+            let elapsed = cluster.advance(upTo: 60 * second) { $0.placementsAgree } ?? 60 * second
+            if seat % 3 == 0 { seen = max(seen, Double(elapsed) / 1e9) }
             cluster.advance(by: 2 * second)
         }
         cluster.advance(by: 30 * second)
@@ -98,8 +98,8 @@ struct OtherScenarios {
         if state != .right { cluster.apply(.discovery(nil, state, for: 30 * second)) }
         cluster.start()
         if state != .right { cluster.advance(by: 30 * second) }
-        let took = cluster.advance(upTo: 120 * second, step: 50_000_000) { $0.agrees } ?? 120 * second
-        return [GossipFigure("other.\(size).start-dns-\(state)", Double(took) / 1e9, "s", bar: 10, basis: "1 start")]
+        let elapsed = cluster.advance(upTo: 120 * second, step: 50_000_000) { $0.agrees } ?? 120 * second
+        return [GossipFigure("other.\(size).start-dns-\(state)", Double(elapsed) / 1e9, "s", bar: 10, basis: "1 start")]
     }
 
     private func leave(_ size: Int) -> [GossipFigure] {
@@ -111,10 +111,10 @@ struct OtherScenarios {
             guard let number = cluster.process(on: seat) else { continue }
             let id = cluster.id(number)
             cluster.apply(.leave(seat))
-            let took = cluster.advance(upTo: 20 * second) { cluster in
+            let elapsed = cluster.advance(upTo: 20 * second) { cluster in
                 cluster.present.allSatisfy { cluster.view($0).member(id)?.status.isPlaced != true }
             }
-            slowest = max(slowest, Double(took ?? 20 * second) / 1e9)
+            slowest = max(slowest, Double(elapsed ?? 20 * second) / 1e9)
             cluster.advance(by: 5 * second)
             lab.restart([seat])
         }

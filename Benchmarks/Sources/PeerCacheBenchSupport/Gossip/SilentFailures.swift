@@ -40,25 +40,25 @@ struct SilentFailures {
 
     private func figures(_ bar: Target) -> [GossipFigure] {
         let name = "silent.\(bar.size).\(bar.loss)%"
-        let ours = run(bar, .standard, .streams)
-        var figures = figures("\(name).p.streams", ours, bar, hasWire: true)
-        guard options.compares else { return figures }
+        let standard = run(bar, .standard, .streams)
+        var measurements = figures("\(name).p.streams", standard, bar, hasWire: true)
+        guard options.compares else { return measurements }
         var onMessages = bar
         if bar.loss == 30 {
             let (wrong, bytes) = bar.size == 3 ? (0.2, 550.0) : bar.size == 16 ? (0.5, 1_250) : (5, 7_500)
             (onMessages.wrong, onMessages.bytes) = (wrong, bytes)
         }
-        figures += self.figures("\(name).p.messages", run(bar, .standard, .messages), onMessages, hasWire: false)
+        measurements += self.figures("\(name).p.messages", run(bar, .standard, .messages), onMessages, hasWire: false)
         if let fast = Self.fastBars[bar.size], bar.loss < 30 {
             var other = bar
             (other.p50, other.p99, other.bytes) = (fast.p50, fast.p99, bar.loss == 0 ? 430 : .infinity)
-            figures += self.figures("\(name).f.streams", run(bar, .fast, .streams), other, hasWire: false)
+            measurements += self.figures("\(name).f.streams", run(bar, .fast, .streams), other, hasWire: false)
         }
-        return figures
+        return measurements
     }
 
-    private func run(_ bar: Target, _ profile: GossipProfile, _ carriage: GossipTransport) -> RunResult {
-        let lab = GossipLab(bar.size, lossPercent: bar.loss, carriage: carriage, GossipConfiguration(profile: profile), seed: options.seed)
+    private func run(_ bar: Target, _ profile: GossipProfile, _ transport: GossipTransport) -> RunResult {
+        let lab = GossipLab(bar.size, lossPercent: bar.loss, carriage: transport, GossipConfiguration(profile: profile), seed: options.seed)
         let crashes = max(2, bar.size >= 1000 ? options.crashes / 10 : options.crashes)
         let hours = (bar.size <= 16 ? 100 : bar.size <= 128 ? 10 : 1) * options.hoursScale
         let seconds = max(60, Int64(hours * 3600))
@@ -75,15 +75,15 @@ struct SilentFailures {
             seconds: seconds)
     }
 
-    private func figures(_ name: String, _ seen: RunResult, _ bar: Target, hasWire: Bool) -> [GossipFigure] {
-        let crashes = "\(seen.crashes) crashes", time = "\(seen.seconds) s"
-        var figures = [
-            GossipFigure("\(name).detect.p50", seen.p50, "s", bar: bar.p50, basis: crashes),
-            GossipFigure("\(name).detect.p99", seen.p99, "s", bar: bar.p99, basis: crashes),
-            GossipFigure("\(name).wrong", seen.wrongPerHour, "1/h", bar: bar.wrong, basis: time),
-            GossipFigure("\(name).bytes", seen.bytes, "B/s", bar: bar.bytes.isFinite ? bar.bytes : nil, basis: time),
+    private func figures(_ name: String, _ result: RunResult, _ bar: Target, hasWire: Bool) -> [GossipFigure] {
+        let crashes = "\(result.crashes) crashes", time = "\(result.seconds) s"
+        var measurements = [
+            GossipFigure("\(name).detect.p50", result.p50, "s", bar: bar.p50, basis: crashes),
+            GossipFigure("\(name).detect.p99", result.p99, "s", bar: bar.p99, basis: crashes),
+            GossipFigure("\(name).wrong", result.wrongPerHour, "1/h", bar: bar.wrong, basis: time),
+            GossipFigure("\(name).bytes", result.bytes, "B/s", bar: bar.bytes.isFinite ? bar.bytes : nil, basis: time),
         ]
-        if hasWire { figures.append(GossipFigure("\(name).wire", seen.wire, "B/s", bar: bar.wire, basis: time)) }
-        return figures
+        if hasWire { measurements.append(GossipFigure("\(name).wire", result.wire, "B/s", bar: bar.wire, basis: time)) }
+        return measurements
     }
 }

@@ -70,17 +70,20 @@ public struct HistoryRun: Sendable {
             var simulation = try SimulatedReplicas(replicaMutant?.scenario(seed: seed) ?? scenario)
             simulation.trace = trace
             try simulation.run()
-            let figures = simulation.statistics
+            let statistics = simulation.statistics
             (problem, hash) = (simulation.problem, simulation.hash)
             counters = [
-                ("fast hits", figures.hits), ("fast loads", figures.loads), ("forwarded reads", figures.warm),
-                ("joins", figures.joins), ("leaves", figures.leaves), ("fast crashes", figures.crashes), ("fast splits", figures.splits),
-                ("pauses", figures.pauses), ("lapsed leases", figures.lapses),
-                ("fast losses", figures.losses), ("repairs", figures.repairs), ("concurrent joins and leaves", figures.surges),
-                ("isolated joins", figures.apart), ("replica checks", figures.checks),
-                ("increments", figures.counted), ("increment conflicts", figures.overtaken),
-                ("tag removals", figures.tagRemovals), ("failed loads", figures.failedLoads), ("expired hits", figures.expiredHits),
-                ("session reads", figures.sessionReads), ("isolated writes", figures.writesApart), ("fast evictions", figures.evictions),
+                ("fast hits", statistics.hits), ("fast loads", statistics.loads), ("forwarded reads", statistics.warm),
+                ("joins", statistics.joins), ("leaves", statistics.leaves), ("fast crashes", statistics.crashes),
+                ("fast splits", statistics.splits),
+                ("pauses", statistics.pauses), ("lapsed leases", statistics.lapses),
+                ("fast losses", statistics.losses), ("repairs", statistics.repairs), ("concurrent joins and leaves", statistics.surges),
+                ("isolated joins", statistics.apart), ("replica checks", statistics.checks),
+                ("increments", statistics.counted), ("increment conflicts", statistics.overtaken),
+                ("tag removals", statistics.tagRemovals), ("failed loads", statistics.failedLoads),
+                ("expired hits", statistics.expiredHits),
+                ("session reads", statistics.sessionReads), ("isolated writes", statistics.writesApart),
+                ("fast evictions", statistics.evictions),
             ]
             return
         }

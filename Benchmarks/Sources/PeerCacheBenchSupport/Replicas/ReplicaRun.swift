@@ -28,11 +28,11 @@ public struct ReplicaRun: Sendable {
     public init(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(mixed: seed))
         try simulation.run()
-        let figures = simulation.statistics
+        let statistics = simulation.statistics
         self.seed = seed
         problem = simulation.problem
-        (hits, loads, warmHits) = (figures.hits, figures.loads, figures.warm)
-        (joins, leaves, crashes) = (figures.joins, figures.leaves, figures.crashes)
-        (pages, repairs) = (figures.pages, figures.repairs)
+        (hits, loads, warmHits) = (statistics.hits, statistics.loads, statistics.warm)
+        (joins, leaves, crashes) = (statistics.joins, statistics.leaves, statistics.crashes)
+        (pages, repairs) = (statistics.pages, statistics.repairs)
     }
 }

@@ -58,15 +58,15 @@ struct CopiesCommand: AsyncParsableCommand {
                 Report.progress("copies: round \(round) of \(rounds)")
                 for callers in try positiveNumbers(callers, "--callers") {
                     for variant in CopiesVariant.all {
-                        var theirs = try [redis?.result(.set, callers: callers, seconds: seconds)].compactMap { $0 }
+                        var baseline = try [redis?.result(.set, callers: callers, seconds: seconds)].compactMap { $0 }
                         if variant.ackedBy > 1, let waited = try await waiting?.run(clients: callers, seconds: seconds) {
-                            theirs.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
+                            baseline.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
                         }
                         let load = RpcLoad(
                             cache: variant.cache(of: cluster.own), keys: cluster.keys, eventLoops: cluster.eventLoops, value: value,
                             seconds: seconds)
-                        let ours = try await load.run(.set, callers: callers, round: round)
-                        measurements.add("copies.\(variant.copies).\(variant.ackedBy).set.\(callers)", ours, against: theirs)
+                        let own = try await load.run(.set, callers: callers, round: round)
+                        measurements.add("copies.\(variant.copies).\(variant.ackedBy).set.\(callers)", own, against: baseline)
                     }
                 }
             }

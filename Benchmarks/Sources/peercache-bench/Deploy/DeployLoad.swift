@@ -41,10 +41,10 @@ final class DeployLoad: @unchecked Sendable {
     /// Runs an open-loop load, in which each read starts on schedule regardless of how long earlier reads take.
     func run() async {
         await withDiscardingTaskGroup { group in
-            let began = Clock.nanoseconds
+            let start = Clock.nanoseconds
             var started: UInt64 = 0
             while !state.withLock({ $0.isOver }) {
-                let due = (Clock.nanoseconds - began) * UInt64(rate) / 1_000_000_000
+                let due = (Clock.nanoseconds - start) * UInt64(rate) / 1_000_000_000
                 while started < due {
                     started += 1
                     let key = Int.random(in: 0..<keys)
@@ -56,15 +56,15 @@ final class DeployLoad: @unchecked Sendable {
     }
 
     private func read(_ key: Int) async {
-        let began = Clock.nanoseconds
+        let start = Clock.nanoseconds
         let isAnswered = (try? await cache.get(key)) != nil
-        let took = Clock.nanoseconds - began
+        let elapsed = Clock.nanoseconds - start
         state.withLock { state in
-            state.reads[began / 1_000_000_000, default: 0] += 1
+            state.reads[start / 1_000_000_000, default: 0] += 1
             if !isAnswered { state.failures += 1 }
-            guard began >= state.markedAt else { return }
-            recorder.record(took)
-            if began - state.markedAt < 1_000_000_000 { firstSecond.record(took) }
+            guard start >= state.markedAt else { return }
+            recorder.record(elapsed)
+            if start - state.markedAt < 1_000_000_000 { firstSecond.record(elapsed) }
         }
     }
 }

@@ -52,10 +52,10 @@ struct EncryptionCommand: AsyncParsableCommand {
                     let order = round.isMultiple(of: 2) ? [0, 1] : [1, 0]
                     var results: [Int: LoadResult] = [:]
                     for index in order { results[index] = try await loads[index].run(operation, callers: callers, round: round) }
-                    guard let ours = results[0], let theirs = results[1] else { continue }
+                    guard let own = results[0], let baseline = results[1] else { continue }
                     measurements.add(
-                        "encryption.\(operation).\(callers).\(bytes)", ours,
-                        against: [BaselineResult(name: "without encryption", load: theirs)])
+                        "encryption.\(operation).\(callers).\(bytes)", own,
+                        against: [BaselineResult(name: "without encryption", load: baseline)])
                 }
             }
         }

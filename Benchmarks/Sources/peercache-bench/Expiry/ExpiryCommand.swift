@@ -41,13 +41,13 @@ struct ExpiryCommand: AsyncParsableCommand {
             for policy in try StoreSubject.Policy.list(policies) {
                 Report.progress("expiry, \(policy.rawValue): round \(round) of \(rounds)")
                 // A round takes too long to retry. Instead, the report shows how much other processes interfered.
-                let seen = try await quiet.measure(attempts: 1) { try await self.round(policy, workload, keys) }
+                let result = try await quiet.measure(attempts: 1) { try await self.round(policy, workload, keys) }
                 let name = "expiry.\(policy.rawValue)"
                 for (percentile, label) in [(50.0, "p50"), (99.0, "p99"), (99.9, "p99.9"), (99.99, "p99.99"), (100.0, "max")] {
-                    let before = seen.before.microseconds(percentile), due = seen.due.microseconds(percentile)
+                    let before = result.before.microseconds(percentile), due = result.due.microseconds(percentile)
                     measurements.add("\(name).copy.\(label)", due, "µs", peer: ("before", before))
                 }
-                measurements.add("\(name).memory", seen.seconds, "s")
+                measurements.add("\(name).memory", result.seconds, "s")
             }
         }
         quiet.report(into: &measurements)
@@ -74,15 +74,15 @@ struct ExpiryCommand: AsyncParsableCommand {
             throw ValidationError("filling took too long; increase --fill-seconds")
         }
 
-        let isOver = StopFlag(), upkeep = MaintenanceThread(store, dropsMax: dropsMax, isOver: isOver)
+        let isOver = StopFlag(), maintenance = MaintenanceThread(store, dropsMax: dropsMax, isOver: isOver)
         defer { isOver.set() }
         try await Task.sleep(for: .milliseconds(firstDue - Clock.milliseconds - 2000))
         let before = await read(store, workload, keys, seconds: 1.8)
         let now = Clock.milliseconds
         if now < firstDue { try await Task.sleep(for: .milliseconds(firstDue - now)) }
         let due = await read(store, workload, keys, seconds: 4)
-        for _ in 0..<2000 where upkeep.emptyAt == nil { try await Task.sleep(for: .milliseconds(10)) }
-        let seconds = upkeep.emptyAt.map { (Double($0) - Double(firstDue + 1000)) / 1000 }
+        for _ in 0..<2000 where maintenance.emptyAt == nil { try await Task.sleep(for: .milliseconds(10)) }
+        let seconds = maintenance.emptyAt.map { (Double($0) - Double(firstDue + 1000)) / 1000 }
         return RoundResult(before: before, due: due, seconds: seconds ?? 24)
     }
 

@@ -72,16 +72,17 @@ struct GossipCommand: AsyncParsableCommand {
         let machine = Machine(peers: [:])
         write(json ? Report.encoded(["machine": machine]) : machine.description)
         var missed = 0
-        await GossipBars.run(try options(), threads: threads) { figure in
-            if figure.isMet == false { missed += 1 }
-            let value = (figure.value * 1000).rounded() / 1000
+        await GossipBars.run(try options(), threads: threads) { measurement in
+            if measurement.isMet == false { missed += 1 }
+            let value = (measurement.value * 1000).rounded() / 1000
             if json {
                 let line = Line(
-                    metric: figure.metric, value: value, unit: figure.unit, bar: figure.bar, met: figure.isMet, basis: figure.basis)
+                    metric: measurement.metric, value: value, unit: measurement.unit, bar: measurement.bar, met: measurement.isMet,
+                    basis: measurement.basis)
                 write(Report.encoded(line))
             } else {
-                let bar = figure.bar.map { "target \($0), \(figure.isMet == true ? "met" : "missed")" } ?? "no target"
-                write("\(figure.metric)  \(value) \(figure.unit)  \(bar)  (\(figure.basis))")
+                let bar = measurement.bar.map { "target \($0), \(measurement.isMet == true ? "met" : "missed")" } ?? "no target"
+                write("\(measurement.metric)  \(value) \(measurement.unit)  \(bar)  (\(measurement.basis))")
             }
         }
         Report.progress("\(missed) targets missed")

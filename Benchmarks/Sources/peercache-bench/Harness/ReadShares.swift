@@ -29,11 +29,11 @@ struct ReadShares {
 extension Measurements {
     /// Adds the throughput, latencies and failure counts of one load run.
     mutating func add(_ name: String, _ result: MixedLoad.Result) {
-        for (operation, figures) in [("get", result.gets), ("set", result.sets)] {
-            guard let figures else { continue }
-            add("\(name).\(operation).throughput", figures.throughput, "1/s")
+        for (operation, latencies) in [("get", result.gets), ("set", result.sets)] {
+            guard let latencies else { continue }
+            add("\(name).\(operation).throughput", latencies.throughput, "1/s")
             let percentiles = [
-                ("p50", figures.p50), ("p90", figures.p90), ("p99", figures.p99), ("p99.9", figures.p999), ("max", figures.max),
+                ("p50", latencies.p50), ("p90", latencies.p90), ("p99", latencies.p99), ("p99.9", latencies.p999), ("max", latencies.max),
             ]
             for (percentile, microseconds) in percentiles {
                 if let microseconds { add("\(name).\(operation).\(percentile)", microseconds, "µs") }

@@ -60,14 +60,14 @@ struct ManyCommand: AsyncParsableCommand {
         _ size: Int, _ callers: Int, _ round: Int, _ load: RpcLoad, _ redis: RedisRun?, into measurements: inout Measurements
     ) async throws {
         let command = ["MGET"] + Array(repeating: RedisRun.randomKey, count: size)
-        let theirs = try redis.map { BaselineResult(name: "redis MGET", load: try $0.run(command, clients: callers, seconds: seconds)) }
+        let baseline = try redis.map { BaselineResult(name: "redis MGET", load: try $0.run(command, clients: callers, seconds: seconds)) }
         let cache = load.cache
-        let ours = try await load.repeated(callers: callers, round: round) { keys in
+        let own = try await load.repeated(callers: callers, round: round) { keys in
             guard try await cache.getMany(keys.next(size)).count == size else { throw ValidationError("preloaded keys were not found") }
         }.result
-        let name = "many.\(size).\(callers)", rivals = theirs.map { [$0] } ?? []
-        measurements.add("\(name).keys", ours.throughput * Double(size), "1/s", against: rivals) { $0.throughput * Double(size) }
-        measurements.add("\(name).p50", ours.p50, "µs", against: rivals, \.p50)
-        measurements.add("\(name).p99", ours.p99, "µs", against: rivals, \.p99)
+        let name = "many.\(size).\(callers)", rivals = baseline.map { [$0] } ?? []
+        measurements.add("\(name).keys", own.throughput * Double(size), "1/s", against: rivals) { $0.throughput * Double(size) }
+        measurements.add("\(name).p50", own.p50, "µs", against: rivals, \.p50)
+        measurements.add("\(name).p99", own.p99, "µs", against: rivals, \.p99)
     }
 }

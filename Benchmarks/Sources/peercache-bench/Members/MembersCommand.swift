@@ -32,14 +32,14 @@ struct MembersCommand: AsyncParsableCommand {
         var measurements = Measurements()
         for round in 1...rounds {
             Report.progress("round \(round) of \(rounds)")
-            let ours = try cluster { try MemberChild.ours($0, seeds: $1) }
-            let theirs = hasOther ? try cluster { try MemberChild(ChildProcess(other, [$0] + $1)) } : nil
+            let ownResult = try cluster { try MemberChild.ours($0, seeds: $1) }
+            let baseline = hasOther ? try cluster { try MemberChild(ChildProcess(other, [$0] + $1)) } : nil
             for kill in 0..<kills {
                 for (name, choose) in [("median", { $0[$0.count / 2] }), ("last", { $0[$0.count - 1] })] as [(String, ([Double]) -> Double)]
                 {
                     measurements.add(
-                        "members.kill.\(members).\(name)", choose(ours[kill]), "s",
-                        peer: theirs.map { ("memberlist", choose($0[kill])) })
+                        "members.kill.\(members).\(name)", choose(ownResult[kill]), "s",
+                        peer: baseline.map { ("memberlist", choose($0[kill])) })
                 }
             }
         }

@@ -48,13 +48,13 @@ struct MemoryCommand: AsyncParsableCommand {
             let others = try noPeers || !chosenParts.contains(.overhead) ? [] : OtherServer.allCases.compactMap { try $0.overhead(shape) }
             for policy in try chosenPolicies {
                 for part in try chosenParts {
-                    for figure in try figures(part, policy) {
-                        let name = "memory.\(part.rawValue).\(policy.rawValue).\(figure.name)"
+                    for measurement in try figures(part, policy) {
+                        let name = "memory.\(part.rawValue).\(policy.rawValue).\(measurement.name)"
                         let rivals = part == .overhead ? others : []
-                        if rivals.isEmpty { measurements.add(name, figure.value, figure.unit) }
+                        if rivals.isEmpty { measurements.add(name, measurement.value, measurement.unit) }
                         for rival in rivals {
-                            let theirs = figure.name == "rss" ? rival.resident : rival.counted
-                            measurements.add(name, figure.value, figure.unit, peer: (rival.name, theirs))
+                            let baseline = measurement.name == "rss" ? rival.resident : rival.counted
+                            measurements.add(name, measurement.value, measurement.unit, peer: (rival.name, baseline))
                         }
                     }
                 }

@@ -16,13 +16,13 @@ struct MemoryPartCommand: AsyncParsableCommand {
     func run() async throws {
         ChildProcess.endWithStandardInput()
         guard let policy = StoreSubject.Policy(rawValue: policy) else { throw ValidationError("unknown policy") }
-        let figures =
+        let measurements =
             switch part {
             case .overhead: try overhead(policy)
             case .churn: try churn(policy)
             case .halved: try await halved(policy)
             }
-        print(Report.encoded(figures))
+        print(Report.encoded(measurements))
         fflush(nil)
     }
 
@@ -50,7 +50,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
         let store = try StoreSubject(limit: limit, policy: policy)
         // The value size range for each quarter of the run. Sizes are log-uniformly distributed within a range.
         let mixes = [(16, 512), (4096, 65_536), (16, Self.sizeMax), (16, 2048)]
-        var random = SplitMix(state: 1), key = KeyWriter(), upkeep = MaintenanceSchedule(shape)
+        var random = SplitMix(state: 1), key = KeyWriter(), maintenance = MaintenanceSchedule(shape)
         var written = 0, number = 0, nextSample = 0, residentMax = 0, chargedMin = 1.0, failures = 0
         let start = Clock.nanoseconds
         while written < total {
@@ -65,7 +65,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
             written += size + Workload.keyBytes
             guard written >= nextSample else { continue }
             nextSample = written + (1 << 20)
-            upkeep.run(store)
+            maintenance.run(store)
             residentMax = max(residentMax, ResidentMemory.quick - before)
             // Sample utilization only after the store has filled up and has been evicting for a while.
             if written > limit * 3 / 2 { chargedMin = min(chargedMin, Double(store.usage.charged) / Double(limit)) }
@@ -92,9 +92,9 @@ struct MemoryPartCommand: AsyncParsableCommand {
 
         let target = limit / 2 + limit / 40, isOver = StopFlag()
         Thread.detachNewThread { [shape] in
-            var upkeep = MaintenanceSchedule(shape)
+            var maintenance = MaintenanceSchedule(shape)
             while !isOver.isSet {
-                upkeep.run(store)
+                maintenance.run(store)
                 usleep(5000)
             }
         }
@@ -122,11 +122,11 @@ struct MemoryPartCommand: AsyncParsableCommand {
             return (1024, 0)
         }
         isOver.set()
-        let seen = watching.seen
+        let observed = watching.seen
         return [
             MemoryFigure(name: "rssBefore", value: full, unit: "of old limit"),
-            MemoryFigure(name: "seconds", value: seen.reached ?? Self.watchSeconds, unit: "s"),
-            MemoryFigure(name: "rssAfter5s", value: Double(seen.afterFive) / Double(limit / 2), unit: "of new limit"),
+            MemoryFigure(name: "seconds", value: observed.reached ?? Self.watchSeconds, unit: "s"),
+            MemoryFigure(name: "rssAfter5s", value: Double(observed.afterFive) / Double(limit / 2), unit: "of new limit"),
         ]
     }
 }

@@ -51,13 +51,13 @@ struct RedisCommand: AsyncParsableCommand {
             defer { for child in children { child.stop() } }
             let ports = try children.map { child in PeerPort(port: try child.answer(Int.self), process: child) }
             try await Task.sleep(for: .seconds(2))  // Allow time for the peers to agree on the placement.
-            let ours = try RedisRun(ports, keys: keys, valueBytes: valueBytes)
+            let own = try RedisRun(ports, keys: keys, valueBytes: valueBytes)
             for round in 1...rounds {
                 Report.progress("redis, \(count) peers: round \(round) of \(rounds)")
                 for (name, arguments) in Self.commands where only.isEmpty || name.contains(only) {
-                    let result = try ours.run(arguments, clients: clients, seconds: seconds)
-                    let theirs = try redis.run(arguments, clients: clients, seconds: seconds)
-                    measurements.add("redis.\(count).\(name)", result, against: [BaselineResult(name: "redis", load: theirs)])
+                    let result = try own.run(arguments, clients: clients, seconds: seconds)
+                    let baseline = try redis.run(arguments, clients: clients, seconds: seconds)
+                    measurements.add("redis.\(count).\(name)", result, against: [BaselineResult(name: "redis", load: baseline)])
                 }
             }
         }

@@ -48,8 +48,8 @@ struct ComparisonResult {
             all[all.count - 1].lines.append(String(line))
             if let machine = try? decoder.decode(MachineLine.self, from: data) {
                 all[all.count - 1].machine = machine.machine
-            } else if let figure = try? decoder.decode(Figure.self, from: data) {
-                all[all.count - 1].figures.append(figure)
+            } else if let measurement = try? decoder.decode(Figure.self, from: data) {
+                all[all.count - 1].figures.append(measurement)
             } else {
                 throw ValidationError("\(source), line \(number + 1): expected a heading, a machine description or a result")
             }
@@ -67,11 +67,13 @@ struct ComparisonResult {
 
     private var rows: [[String]] {
         [["metric", "median", "min–max", "unit", "other", "median", "min–max", "ratio", "min–max", "target"]]
-            + figures.map { figure in
+            + figures.map { measurement in
                 [
-                    figure.metric, Report.text(figure.value), Report.spread(figure.min, figure.max), figure.unit, figure.peer ?? "",
-                    figure.peerValue.map(Report.text) ?? "", Report.spread(figure.peerMin, figure.peerMax),
-                    figure.ratio.map(Report.text) ?? "", Report.spread(figure.ratioMin, figure.ratioMax), figure.bar.map(Report.text) ?? "",
+                    measurement.metric, Report.text(measurement.value), Report.spread(measurement.min, measurement.max), measurement.unit,
+                    measurement.peer ?? "",
+                    measurement.peerValue.map(Report.text) ?? "", Report.spread(measurement.peerMin, measurement.peerMax),
+                    measurement.ratio.map(Report.text) ?? "", Report.spread(measurement.ratioMin, measurement.ratioMax),
+                    measurement.bar.map(Report.text) ?? "",
                 ]
             }
     }

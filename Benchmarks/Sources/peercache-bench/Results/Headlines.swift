@@ -51,16 +51,17 @@ enum Headlines {
 
     private static func table(_ all: [ComparisonResult]) -> String {
         var shown = [["operation", "PeerCache", "compared with", "its result", "ratio"]]
-        let figures = all.flatMap(\.figures)
+        let measurements = all.flatMap(\.figures)
         for row in rows {
-            guard let figure = figures.first(where: { $0.metric == row.metric && (row.other == nil || $0.peer == row.other) }) else {
+            guard let measurement = measurements.first(where: { $0.metric == row.metric && (row.other == nil || $0.peer == row.other) })
+            else {
                 continue
             }
-            let ours = Shown(figure.value, figure.unit, row)
-            var cells = [row.text, ours.text, "", "", ""]
-            if let other = row.other, let peerValue = figure.peerValue, peerValue > 0 {
-                let theirs = Shown(peerValue, figure.unit, row)
-                cells[2...] = [other, theirs.text, "\(Report.text(ours.value / theirs.value)) times as \(ours.isRate ? "many" : "long")"]
+            let own = Shown(measurement.value, measurement.unit, row)
+            var cells = [row.text, own.text, "", "", ""]
+            if let other = row.other, let peerValue = measurement.peerValue, peerValue > 0 {
+                let baseline = Shown(peerValue, measurement.unit, row)
+                cells[2...] = [other, baseline.text, "\(Report.text(own.value / baseline.value)) times as \(own.isRate ? "many" : "long")"]
             }
             shown.append(cells)
         }

@@ -31,8 +31,8 @@ struct ResultsCommand: ParsableCommand {
         let lines = all.flatMap(\.lines).joined(separator: "\n") + "\n"
         try lines.write(toFile: results, atomically: true, encoding: .utf8)
         let page = (try? String(contentsOfFile: markdown, encoding: .utf8)) ?? ""
-        let kept = page.range(of: Self.keptHeading).map { "\n" + String(page[$0.lowerBound...]) } ?? ""
-        let text = Self.introduction + all.map(\.markdown).joined(separator: "\n") + kept
+        let preserved = page.range(of: Self.keptHeading).map { "\n" + String(page[$0.lowerBound...]) } ?? ""
+        let text = Self.introduction + all.map(\.markdown).joined(separator: "\n") + preserved
         try text.write(toFile: markdown, atomically: true, encoding: .utf8)
         if let readme { try Headlines.write(all, into: readme) }
         print(new.map(\.markdown).joined(separator: "\n"))

@@ -108,19 +108,19 @@ struct RpcCommand: AsyncParsableCommand {
         round: Int, callers: Int, _ load: RpcLoad, _ rivals: [any Baseline], _ waiting: RedisWait?, into measurements: inout Measurements
     ) async throws {
         for operation in try chosenOperations {
-            var theirs: [BaselineResult] = []
+            var baseline: [BaselineResult] = []
             for rival in rivals {
                 guard let result = try rival.result(operation, callers: callers, seconds: seconds) else { continue }
-                theirs.append(result)
+                baseline.append(result)
                 // Let the other system finish its cleanup, which runs on the same cores.
                 try await Task.sleep(for: .milliseconds(200))
             }
             if operation == .set, let waited = try await waiting?.run(clients: callers, seconds: seconds) {
-                theirs.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
+                baseline.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
             }
             for executor in try chosenExecutors {
-                let ours = try await load.run(operation, callers: callers, on: executor, round: round)
-                measurements.add("rpc.\(operation).\(callers).\(executor)", ours, against: theirs)
+                let own = try await load.run(operation, callers: callers, on: executor, round: round)
+                measurements.add("rpc.\(operation).\(callers).\(executor)", own, against: baseline)
                 if operation == .remove { try await load.fill() }
             }
         }

@@ -46,7 +46,7 @@ struct ScrapeCommand: AsyncParsableCommand {
         let idle = try await processor { try await Task.sleep(for: .seconds(5)) } / 5
         for path in ["/metrics", "/"] {
             var bytes = 0
-            let began = ContinuousClock.now
+            let startedAt = ContinuousClock.now
             let used = try await processor {
                 for _ in 0..<requests {
                     let start = ContinuousClock.now
@@ -56,7 +56,7 @@ struct ScrapeCommand: AsyncParsableCommand {
                     if path == "/" { try await Task.sleep(for: .milliseconds(1100)) }
                 }
             }
-            let seconds = (ContinuousClock.now - began) / .seconds(1)
+            let seconds = (ContinuousClock.now - startedAt) / .seconds(1)
             measurements.add("scrape.\(path).processor", (used - idle * seconds) / Double(requests) * 1000, "ms")
             measurements.add("scrape.\(path).size", Double(bytes) / 1000, "kB")
         }

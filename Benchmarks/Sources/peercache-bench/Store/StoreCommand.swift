@@ -87,12 +87,12 @@ struct StoreCommand: AsyncParsableCommand {
     private func set(_ contest: inout Comparison) async throws {
         // Each thread cycles through its keys, so a key has long been evicted by the time it is set again.
         let workload = try Workload.cyclic(keyCount: setKeys, threads: options.threadCounts.max() ?? 1)
-        let room = setKeys / 4
+        let capacity = setKeys / 4
         let runs = try chosenPolicies.map {
             try StoreRun(
-                $0, limit: max(2 << 20, room * (Workload.keyBytes + options.valueBytes + 64)), workload, valueBytes: options.valueBytes)
+                $0, limit: max(2 << 20, capacity * (Workload.keyBytes + options.valueBytes + 64)), workload, valueBytes: options.valueBytes)
         }
-        let programs = try options.start([.fastcache, .caffeine], workload, room: room)
+        let programs = try options.start([.fastcache, .caffeine], workload, room: capacity)
         defer { for program in programs { program.stop() } }
         for run in runs { try run.fill(mayEvict: true) }
         try await turns("store.set", setKeys, runs, programs.map { ($0, "set") }, &contest) { $0.set(work: $1) }

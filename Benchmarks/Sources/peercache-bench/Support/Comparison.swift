@@ -78,12 +78,13 @@ struct Comparison {
         let name = "\(metric).threads\(threads)"
         if others.isEmpty { measurements.add(name, own.mean(ofUsed: countsUsed), "ns") }
         for (program, operation) in others {
-            let theirs = try await quiet.measure(process: program.processIdentifier, attempts: attempts) {
+            let baseline = try await quiet.measure(process: program.processIdentifier, attempts: attempts) {
                 try program.run(operation, threads: threads, seconds: seconds)
             }
-            let misses = Double(theirs.misses) / Double(max(1, theirs.operations))
+            let misses = Double(baseline.misses) / Double(max(1, baseline.operations))
             if misses > 0.001 { Report.progress("\(program.system.rawValue) missed \(misses * 100) % of its \(operation)s") }
-            measurements.add(name, own.mean(ofUsed: countsUsed), "ns", peer: (program.name(of: operation), theirs.mean(ofUsed: countsUsed)))
+            measurements.add(
+                name, own.mean(ofUsed: countsUsed), "ns", peer: (program.name(of: operation), baseline.mean(ofUsed: countsUsed)))
         }
         return own.mean(ofUsed: countsUsed)
     }

@@ -23,12 +23,12 @@ enum PinnedThreads {
     static func run(
         _ threads: Int, seconds: Double, batch: @escaping @Sendable (Int) -> (operations: Int, misses: Int)
     ) async -> ThreadResult {
-        let meeting = ThreadBarrier(threads)
+        let barrier = ThreadBarrier(threads)
         return await withCheckedContinuation { continuation in
             for thread in 0..<threads {
                 Thread.detachNewThread {
                     _ = peercache_bench_pin(Int32(core(of: thread)))
-                    meeting.arrive()
+                    barrier.arrive()
                     let beginUsed = Clock.usedNanoseconds, begin = Clock.nanoseconds, end = begin + UInt64(seconds * 1e9)
                     var now = begin, operations = 0, misses = 0
                     while now < end {
@@ -38,7 +38,7 @@ enum PinnedThreads {
                         now = Clock.nanoseconds
                     }
                     let used = Clock.usedNanoseconds - beginUsed
-                    if let result = meeting.leave(thread, now - begin, used, operations, misses) {
+                    if let result = barrier.leave(thread, now - begin, used, operations, misses) {
                         continuation.resume(returning: result)
                     }
                 }

@@ -82,15 +82,15 @@ struct ThreeCommand: AsyncParsableCommand {
             for callers in try positiveNumbers(callers, "--callers") {
                 Report.progress("three, \(callers) callers: round \(round) of \(rounds)")
                 for operation in try chosenOperations {
-                    let theirs = try [redis?.result(operation, callers: callers, seconds: seconds)].compactMap { $0 }
+                    let baseline = try [redis?.result(operation, callers: callers, seconds: seconds)].compactMap { $0 }
                     (order.operation, order.round) = (operation, round)
                     for drivers in try chosenDrivers {
-                        let ours =
+                        let own =
                             switch drivers {
                             case .observer: try await load.run(operation, callers: callers, round: round)
                             case .embedded: try embedded(order, callers: callers, children)
                             }
-                        measurements.add("three.\(operation).\(callers).\(drivers)", ours, against: theirs)
+                        measurements.add("three.\(operation).\(callers).\(drivers)", own, against: baseline)
                         if operation == .remove { try await load.fill() }
                     }
                 }

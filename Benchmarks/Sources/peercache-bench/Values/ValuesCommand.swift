@@ -74,25 +74,25 @@ struct ValuesCommand: AsyncParsableCommand {
     private func measure(
         _ size: Int, _ round: Int, _ cluster: RpcCluster, _ redis: RedisRun?, into measurements: inout Measurements
     ) async throws {
-        let theirs = try [redis?.result(.get, callers: callers, seconds: seconds)].compactMap { $0 }
-        let ours = try await load(cluster, cluster.keys.prefix(Self.keys(size)), size).run(.get, callers: callers, round: round)
+        let baseline = try [redis?.result(.get, callers: callers, seconds: seconds)].compactMap { $0 }
+        let own = try await load(cluster, cluster.keys.prefix(Self.keys(size)), size).run(.get, callers: callers, round: round)
         let name = "values.get.\(size)", megabytes = Double(size) / 1_000_000
-        measurements.add("\(name).throughput", ours.throughput * megabytes, "MB/s", against: theirs) { $0.throughput * megabytes }
-        measurements.add("\(name).p50", ours.p50, "µs", against: theirs, \.p50)
-        measurements.add("\(name).p99", ours.p99, "µs", against: theirs, \.p99)
+        measurements.add("\(name).throughput", own.throughput * megabytes, "MB/s", against: baseline) { $0.throughput * megabytes }
+        measurements.add("\(name).p50", own.p50, "µs", against: baseline, \.p50)
+        measurements.add("\(name).p99", own.p99, "µs", against: baseline, \.p99)
     }
 
     private func measureBeside(
         _ size: Int, _ round: Int, _ cluster: RpcCluster, _ redis: RedisRun?, into measurements: inout Measurements
     ) async throws {
-        let theirs = try redis.map { BaselineResult(name: "redis GET", load: try measureRedisUnderLoad($0)) }
+        let baseline = try redis.map { BaselineResult(name: "redis GET", load: try measureRedisUnderLoad($0)) }
         let large = try await load(cluster, cluster.keys.prefix(Self.keys(size)), size)
         let few = try await load(cluster, cluster.keys.suffix(100), Self.small)
         async let noise = large.run(.get, callers: besides, round: round)
-        let ours = try await few.run(.get, callers: 1, round: round)
+        let own = try await few.run(.get, callers: 1, round: round)
         _ = try await noise
-        measurements.add("values.beside.\(size).p50", ours.p50, "µs", against: theirs.map { [$0] } ?? [], \.p50)
-        measurements.add("values.beside.\(size).p99", ours.p99, "µs", against: theirs.map { [$0] } ?? [], \.p99)
+        measurements.add("values.beside.\(size).p50", own.p50, "µs", against: baseline.map { [$0] } ?? [], \.p50)
+        measurements.add("values.beside.\(size).p99", own.p99, "µs", against: baseline.map { [$0] } ?? [], \.p99)
     }
 
     private func measureRedisUnderLoad(_ redis: RedisRun) throws -> LoadResult {

@@ -24,8 +24,8 @@ struct SlotsFuzz {
 
     private var replica: ReplicaMachine
     private var voter: VoterMachine
-    private var replicaCalls: [(id: ReplicaMachine.CallID, question: ReplicaMachine.Request)] = []
-    private var voterCalls: [(id: VoterMachine.CallID, question: VoterMachine.Request)] = []
+    private var replicaCalls: [(id: ReplicaMachine.CallID, request: ReplicaMachine.Request)] = []
+    private var voterCalls: [(id: VoterMachine.CallID, request: VoterMachine.Request)] = []
     private var now = Instant(nanoseconds: 1, hlc: start << 16)
     private var changes = 0
 
@@ -58,8 +58,8 @@ struct SlotsFuzz {
         case 3, 4, 5: answerVoter(&random, local, other)
         case 6: askSeal(&random)
         case 7:
-            let claim = PayloadEncoder.reportRequest(drawSlots(&random), isMissed: random.next() % 4 == 0)
-            let slots = mutated(claim, &random) { try? PayloadDecoder.reportRequest($0) }
+            let report = PayloadEncoder.reportRequest(drawSlots(&random), isMissed: random.next() % 4 == 0)
+            let slots = mutated(report, &random) { try? PayloadDecoder.reportRequest($0) }
             if let (slots, isMissed) = slots {
                 if isMissed { handle(ReplicaMachine.Input.missed(slots, reportedBy: Self.peers[1])) }
                 var effects: [ReplicaMachine.Effect] = []
@@ -104,13 +104,13 @@ struct SlotsFuzz {
     private mutating func handle(_ input: ReplicaMachine.Input) {
         var effects: [ReplicaMachine.Effect] = []
         replica.handle(input, now: now, isEmpty: { $0.index.isMultiple(of: 2) }, into: &effects)
-        for case .call(let id, let question, _) in effects { replicaCalls.append((id, question)) }
+        for case .call(let id, let request, _) in effects { replicaCalls.append((id, request)) }
     }
 
     private mutating func handle(_ input: VoterMachine.Input) {
         var effects: [VoterMachine.Effect] = []
         voter.handle(input, now: now, into: &effects)
-        for case .call(let id, let question, _) in effects { voterCalls.append((id, question)) }
+        for case .call(let id, let request, _) in effects { voterCalls.append((id, request)) }
         require(voter.voting.intersection(voter.assignedSlots) == voter.voting, "the peer votes on slots that are not assigned to it")
     }
 
@@ -118,9 +118,9 @@ struct SlotsFuzz {
 
     private mutating func answerReplica(_ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore) {
         guard !replicaCalls.isEmpty else { return tick() }
-        let (id, question) = replicaCalls.remove(at: Int(random.next() % UInt64(replicaCalls.count)))
+        let (id, request) = replicaCalls.remove(at: Int(random.next() % UInt64(replicaCalls.count)))
         var answer = ReplicaMachine.Response.none
-        switch question {
+        switch request {
         case .report(let slots, _), .missed(let slots, _):
             let owned = SlotsSince(since: random.next(), slots: drawSlots(&random))
             var reply = ReportResponse(
@@ -160,9 +160,9 @@ struct SlotsFuzz {
 
     private mutating func answerVoter(_ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore) {
         guard !voterCalls.isEmpty else { return tick() }
-        let (id, question) = voterCalls.remove(at: Int(random.next() % UInt64(voterCalls.count)))
+        let (id, request) = voterCalls.remove(at: Int(random.next() % UInt64(voterCalls.count)))
         var answer = VoterMachine.Response.none
-        switch question {
+        switch request {
         case .seal(let seal):
             var reply = SealResponse(voting: random.next() % 2 == 0 ? seal.slots : drawSlots(&random), lists: drawLists(&random))
             (reply.founded, reply.founding, reply.empty) = (drawSlots(&random), drawSlots(&random), drawSlots(&random))
@@ -198,15 +198,15 @@ struct SlotsFuzz {
         _ pull: PullRequest, _ mode: BatchMode?, _ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore
     ) -> TransferBatchResult? {
         // Usually send slots that have entries, even if other slots were requested.
-        let asked = random.next() % 4 == 0 ? pull : drawPull(&random)
-        let page = other.store.transferBatch(asked, now: other.now) { _ in PeerStore.name } ?? []
+        let requested = random.next() % 4 == 0 ? pull : drawPull(&random)
+        let page = other.store.transferBatch(requested, now: other.now) { _ in PeerStore.name } ?? []
         let context = local.context
         let result = mutated(page, &random) { page -> TransferBatchResult? in
-            guard let mode else { return try? local.store.merge(page, request: asked, isPossiblyStale: true, context) }
-            let modes = Dictionary(asked.slots.map { ($0, mode) }) { first, _ in first }
-            return try? local.store.apply(batch: page, request: asked, modes: modes, isReloadable: { _ in false }, context)
+            guard let mode else { return try? local.store.merge(page, request: requested, isPossiblyStale: true, context) }
+            let modes = Dictionary(requested.slots.map { ($0, mode) }) { first, _ in first }
+            return try? local.store.apply(batch: page, request: requested, modes: modes, isReloadable: { _ in false }, context)
         }
-        for floor in result?.watermarks ?? [] { local.store.raiseFloor(floor) }
+        for watermark in result?.watermarks ?? [] { local.store.raiseFloor(watermark) }
         return result
     }
 
@@ -309,7 +309,7 @@ struct SlotsFuzz {
         }
 
         func check() {
-            require(store.memory.counted <= storeBytes, "\(store.memory.counted) bytes are held")
+            require(store.memory.counted <= storeBytes, "\(store.memory.counted) bytes are in use")
             for slot in slots {
                 for bucket in BucketIndex.all(of: slot) {
                     require(Self.accepts(store.watermark(of: bucket)), "an eviction watermark is in the future")

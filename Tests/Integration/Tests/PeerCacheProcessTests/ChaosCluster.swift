@@ -79,8 +79,8 @@ final class ChaosCluster: Sendable {
 
     /// The members that exited unexpectedly.
     var crashed: [String] {
-        let hurt = faultySeats.withLock { $0 }
-        return members.withLock { $0 }.enumerated().filter { !hurt.contains($0.offset) && !$0.element.isRunning }.map(\.element.name)
+        let faulty = faultySeats.withLock { $0 }
+        return members.withLock { $0 }.enumerated().filter { !faulty.contains($0.offset) && !$0.element.isRunning }.map(\.element.name)
     }
 
     // MARK: Faults
@@ -154,9 +154,9 @@ final class ChaosCluster: Sendable {
     var faults: [String] { log.withLock { $0 } }
 
     private func claim(_ random: inout SeededRandom) -> Int? {
-        faultySeats.withLock { hurt in
-            let seat = proxies.indices.filter { !hurt.contains($0) }.randomElement(using: &random)
-            if let seat { hurt.insert(seat) }
+        faultySeats.withLock { faulty in
+            let seat = proxies.indices.filter { !faulty.contains($0) }.randomElement(using: &random)
+            if let seat { faulty.insert(seat) }
             return seat
         }
     }

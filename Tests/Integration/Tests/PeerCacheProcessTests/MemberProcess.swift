@@ -103,10 +103,10 @@ final class MemberProcess: @unchecked Sendable {
     var isIdle: Bool { pendingCommands.withLock(\.open.isEmpty) }
 
     private func failPendingCommands() {
-        let open = pendingCommands.withLock { questions in
-            questions.isOver = true
-            defer { questions.open = [:] }
-            return Array(questions.open.values)
+        let open = pendingCommands.withLock { pending in
+            pending.isOver = true
+            defer { pending.open = [:] }
+            return Array(pending.open.values)
         }
         for continuation in open { continuation.resume(returning: nil) }
     }

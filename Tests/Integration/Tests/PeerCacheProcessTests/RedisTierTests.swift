@@ -237,7 +237,7 @@ import Testing
             defer { connection.close() }
             try await body(connection)
         }
-        func ask(_ connection: RedisConnection, _ command: (Int) -> [String]) async throws -> [RedisReply] {
+        func execute(_ connection: RedisConnection, _ command: (Int) -> [String]) async throws -> [RedisReply] {
             var replies: [RedisReply] = []
             for start in stride(from: 0, to: count, by: 100) {
                 var commands = RedisCommands()
@@ -247,12 +247,12 @@ import Testing
             return replies
         }
         try await withNodes { connection in
-            let replies = try await ask(connection) { ["SET", "key \($0)", "value \($0)"] }
+            let replies = try await execute(connection) { ["SET", "key \($0)", "value \($0)"] }
             #expect(replies.allSatisfy { $0 == .status("OK") })
-            _ = try await ask(connection) { $0 % 10 == 0 ? ["DEL", "key \($0)"] : ["PING"] }
+            _ = try await execute(connection) { $0 % 10 == 0 ? ["DEL", "key \($0)"] : ["PING"] }
         }
         try await withNodes { connection in
-            let replies = try await ask(connection) { ["GET", "key \($0)"] }
+            let replies = try await execute(connection) { ["GET", "key \($0)"] }
             let removed = (0..<count).filter { $0 % 10 == 0 && replies[$0] != .null }
             let found = (0..<count).filter { $0 % 10 != 0 && replies[$0] == .bytes(Array("value \($0)".utf8)) }
             print("\(found.count) of \(count - count / 10) values were there after all peers had been killed")

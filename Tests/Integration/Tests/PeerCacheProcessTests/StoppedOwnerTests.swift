@@ -40,9 +40,9 @@ import Testing
             try await eventually("all keys are replicated") { await write("v", at: members[0]).count == keys.count }
             members[0].signal(SIGSTOP)
             #expect(await read(at: members[1]) == ["v"])
-            let began = ContinuousClock.now
+            let start = ContinuousClock.now
             for _ in 0..<3 { #expect(await read(at: members[1]) == ["v"]) }
-            print("stopped owner: three further reads of \(keys.count) keys took \(ContinuousClock.now - began)")
+            print("stopped owner: three further reads of \(keys.count) keys took \(ContinuousClock.now - start)")
             // If each read waited 2.5 s for the owner, the owner would have been declared dead by now, which takes 5 s.
             #expect(members[1].others.count == 2, "the stopped owner is still a member")
         }

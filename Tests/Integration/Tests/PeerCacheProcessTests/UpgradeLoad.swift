@@ -55,8 +55,8 @@ final class UpgradeLoad: Sendable {
     }
 
     private func ask(_ command: String, _ kind: Kind, at member: MemberProcess) async -> [String]? {
-        let begin = ContinuousClock.now, answer = await member.execute(command), took = ContinuousClock.now - begin
-        state.withLock { $0.longest[kind] = max($0.longest[kind] ?? .zero, took) }
+        let begin = ContinuousClock.now, answer = await member.execute(command), elapsed = ContinuousClock.now - begin
+        state.withLock { $0.longest[kind] = max($0.longest[kind] ?? .zero, elapsed) }
         return answer
     }
 

@@ -60,7 +60,7 @@ struct UpgradeTests {
     /// Redis clients write values, TTLs and removals through a released node. That node is killed, so the data can only come from the tier.
     @Test(.enabled(if: RedisServerProcess.isInstalled)) func nodeReadsTierDataWrittenByReleasedRevision() async throws {
         let server = try await RedisServerProcess()
-        func ask(_ program: String, _ commands: [[String]]) async throws -> [RedisReply] {
+        func execute(_ program: String, _ commands: [[String]]) async throws -> [RedisReply] {
             let node = try NodeProcess(["--tier", server.url], program: program)
             defer { node.end() }
             try await eventually("\(program) is ready", seconds: 60) { node.isReady }
@@ -71,14 +71,14 @@ struct UpgradeTests {
             return try await connection.send(all)
         }
         let long = String(repeating: "long ", count: 100_000)
-        let written = try await ask(
+        let written = try await execute(
             "peercache-node-released",
             [
                 ["SET", "text", "é"], ["SET", "long", long], ["SET", "ends", "later", "EX", "1000"], ["INCRBY", "count", "41"],
                 ["HSET", "hash", "field", "1", "other", "2"], ["SET", "removed", "1"], ["DEL", "removed"], ["SET", "over", "1", "PX", "1"],
             ])
         #expect(written.count == 8 && !written.contains { if case .error = $0 { true } else { false } }, "\(written)")
-        let read = try await ask(
+        let read = try await execute(
             "peercache-node",
             [
                 ["GET", "text"], ["GET", "long"], ["GET", "ends"], ["INCR", "count"], ["HGET", "hash", "other"], ["GET", "removed"],

@@ -47,12 +47,12 @@ final class VersionedSource: Sendable {
     private func read(_ cache: Cache<Int, String>) async {
         while !state.withLock({ $0.isOver }) {
             let key = Int.random(in: 0..<keys), oldest = state.withLock { $0.confirmed[key] }
-            let began = ContinuousClock.now
+            let start = ContinuousClock.now
             do {
-                let value = try await cache.get(key), took = ContinuousClock.now - began
+                let value = try await cache.get(key), elapsed = ContinuousClock.now - start
                 let version = value.flatMap { Int($0.prefix { $0 != " " }) } ?? -1
                 state.withLock { state in
-                    state.figures.reads.append(took)
+                    state.figures.reads.append(elapsed)
                     if version < oldest {
                         state.mistakes.append("key \(key): version \(version) was read after \(oldest) was acknowledged")
                     }
@@ -68,13 +68,13 @@ final class VersionedSource: Sendable {
                 state.current[key] += 1
                 return state.current[key]
             }
-            let began = ContinuousClock.now
+            let start = ContinuousClock.now
             do {
                 if version.isMultiple(of: 2) { try await cache.remove(key) } else { try await cache.set(key, "\(version) \(Self.filler)") }
-                let took = ContinuousClock.now - began
+                let elapsed = ContinuousClock.now - start
                 state.withLock { state in
                     state.confirmed[key] = version
-                    state.figures.writes.append(took)
+                    state.figures.writes.append(elapsed)
                 }
             } catch { state.withLock { $0.mistakes.append("write: \(error)") } }
             try? await Task.sleep(for: .milliseconds(1))
@@ -99,8 +99,8 @@ extension VersionedSource.Statistics: CustomStringConvertible {
         func text(_ times: [Duration]) -> String {
             let sorted = times.sorted()
             guard !sorted.isEmpty else { return "none" }
-            let times = [sorted.count / 2, sorted.count * 99 / 100, sorted.count - 1].map { place in
-                "\(sorted[place].components.attoseconds / 1_000_000_000_000 + sorted[place].components.seconds * 1_000_000) µs"
+            let times = [sorted.count / 2, sorted.count * 99 / 100, sorted.count - 1].map { index in
+                "\(sorted[index].components.attoseconds / 1_000_000_000_000 + sorted[index].components.seconds * 1_000_000) µs"
             }
             return "\(sorted.count), p50 \(times[0]), p99 \(times[1]), longest \(times[2])"
         }
