@@ -113,6 +113,7 @@ extension PeerChannelHandler {
         scheduleSweep(of: connection, context.eventLoop)
         owner.requestHandler.opened(connection)
         owner.established(connection)
+        guard case .open = phase else { return }  // `established` closes the connection if the peer is cut off.
         owner.requestHandler.opened(connection)
         connection.readStarted()
     }
