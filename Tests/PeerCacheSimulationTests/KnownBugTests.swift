@@ -70,10 +70,10 @@ import PeerCacheTestTraits
 
     @Test("grafana/mimir#6187, grafana/loki#10172: reused addresses do not merge two clusters") func reusedAddressesDoNotMergeClusters() {
         let cluster = cluster(4)
-        for seat in 6..<9 { cluster.apply(.startStranger(seat)) }
+        for seat in 6..<9 { cluster.apply(.startUnknownPeer(seat)) }
         cluster.advance(by: 20 * second)
         cluster.apply(.crash(1))
-        cluster.apply(.startStranger(1))
+        cluster.apply(.startUnknownPeer(1))
         cluster.apply(.crash(7))
         cluster.apply(.start(7))
         cluster.advance(by: 20 * second)

@@ -45,7 +45,7 @@ package final class MutualTLS: Sendable {
     /// - Parameter period: How often ``follow()`` reloads them.
     /// - Throws: ``SecurityConfigurationError`` if a file cannot be read or the key does not match the certificate.
     package init(
-        _ files: CertificateFiles, logger: Logger, lookingEvery period: Duration = .seconds(10)
+        _ files: CertificateFiles, logger: Logger, pollingEvery period: Duration = .seconds(10)
     ) throws(SecurityConfigurationError) {
         self.files = files
         self.period = period
@@ -178,7 +178,7 @@ private struct Contents: Equatable {
 /// A stub for builds without the `TLS` trait. Its initializer always throws.
 package final class MutualTLS: Sendable {
     package init(
-        _ files: CertificateFiles, logger: Logger, lookingEvery period: Duration = .seconds(10)
+        _ files: CertificateFiles, logger: Logger, pollingEvery period: Duration = .seconds(10)
     ) throws(SecurityConfigurationError) {
         throw SecurityConfigurationError(
             message:

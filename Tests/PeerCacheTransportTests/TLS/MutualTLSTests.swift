@@ -18,7 +18,7 @@ import PeerCacheTestTraits
     init() throws { certificates = try Certificates() }
 
     private func tls(_ files: CertificateFiles) throws -> MutualTLS {
-        try MutualTLS(files, logger: Logger(label: "tls") { _ in SwiftLogNoOpLogHandler() }, lookingEvery: .milliseconds(20))
+        try MutualTLS(files, logger: Logger(label: "tls") { _ in SwiftLogNoOpLogHandler() }, pollingEvery: .milliseconds(20))
     }
 
     /// Runs `body` with two transports, one of which dials the other through a relay.

@@ -61,7 +61,7 @@ extension Fault {
         case 8, 9: return .restart(seat, after: random.duration(0...2_000_000_000))
         case 10: return .leave(seat)
         case 11: return .update(seat)
-        case 12: return .startStranger(peers + 2)
+        case 12: return .startUnknownPeer(peers + 2)
         case 13: return peers > 1 ? .cutOneWay(from: seat, to: other, for: long) : .reset(seat)
         case 14, 15: return .partition([(0..<peers).filter { _ in random.below(2) == 0 }], for: long)
         case 16: return .lossPerMillion(UInt32(random.below(400_000)), for: long)

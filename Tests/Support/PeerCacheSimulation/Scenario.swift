@@ -61,7 +61,7 @@ package enum Fault: Hashable, Sendable {
     case leave(Int)
     case update(Int)
     /// Starts a process that belongs to a different cluster.
-    case startStranger(Int)
+    case startUnknownPeer(Int)
     // Network faults.
     case cutOneWay(from: Int, to: Int, for: Int64)
     case partition([[Int]], for: Int64)

@@ -69,7 +69,7 @@ struct OtherScenarios {
                 cluster.apply(.start(seat))
             default:
                 cluster.apply(.crash(seat))
-                cluster.apply(.startStranger(seat))
+                cluster.apply(.startUnknownPeer(seat))
                 cluster.advance(by: 5 * second)
                 cluster.apply(.crash(seat))
                 cluster.apply(.start(seat))
