@@ -54,7 +54,7 @@ extension ByteCache {
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key), owner = untyped.owner
         // Other threads can win the race repeatedly, so retries are limited. Updates that are already queued for the key have priority.
         for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
-            let knownStamp = untyped.guardStamp(key)
+            let knownStamp = untyped.knownStamp(key)
             // The key's slot must have been transferred to this peer completely.
             guard untyped.replicator.isServing(key.hash), owner.otherReplicas(key.hash).isEmpty else { return nil }
             let found = untyped.storedValue(key)
@@ -84,7 +84,7 @@ extension ByteCache {
     /// Returns the cache, or nil if the fast path does not apply, as with a stopped peer, an oversized key, or a strict or versioned cache.
     private func synchronousCache(_ key: [UInt8]) -> UntypedCache? {
         let untyped = cache
-        guard untyped.failure == nil, untyped.votes == nil, !untyped.types.isVersioned, untyped.cluster.life.isRunning,
+        guard untyped.failure == nil, untyped.votes == nil, !untyped.types.isVersioned, untyped.cluster.lifecycle.isRunning,
             untyped.pendingRemovals.isIdle, key.count <= WireLimits.keyBytesMax
         else { return nil }
         return untyped

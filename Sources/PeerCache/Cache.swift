@@ -197,7 +197,7 @@ extension Cache {
 
     @usableFromInline
     func peekLocalStore(_ key: Key) -> Value? {
-        guard untyped.failure == nil, !untyped.cluster.life.isStopped else { return nil }
+        guard untyped.failure == nil, !untyped.cluster.lifecycle.isStopped else { return nil }
         let key = untyped.key(key.keyBytes)
         guard LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash) else { return nil }
         guard untyped.keyHolder.isLocalCopyUsable(key.hash), !untyped.pendingRemovals.covers(key, of: untyped),
@@ -216,7 +216,7 @@ extension Cache {
     func find(_ bytes: [UInt8]) async throws -> Value? {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.get, since: start) }
-        do { return try await findWithoutMetrics(bytes, began: start) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        do { return try await findWithoutMetrics(bytes, start: start) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     @usableFromInline
@@ -225,20 +225,20 @@ extension Cache {
         defer { untyped.metrics.operations.record(.get, since: start) }
         do {
             let deadline = try await untyped.prepare(bytes), key = untyped.key(bytes)
-            return try await Deadline.limit(to: deadline) { try await untyped.readHeld(key) }.flatMap { value(of: $0, key, token: nil) }
+            return try await Deadline.limit(to: deadline) { try await untyped.readStored(key) }.flatMap { value(of: $0, key, token: nil) }
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
     /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
-    /// - Parameter began: The monotonic time at which the read began.
-    func findWithoutMetrics(_ bytes: [UInt8], began: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
+    /// - Parameter start: The monotonic time at which the read began.
+    func findWithoutMetrics(_ bytes: [UInt8], start: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
         let limit = try await untyped.prepare(bytes), key = untyped.key(bytes), token = untyped.nearToken(key.hash)
         guard let found = try await Deadline.limit(to: untyped.loader == nil ? limit : .max, { try await untyped.read(key) }) else {
             return nil
         }
         if let value = value(of: found, key, token: token) { return value }
         // Treat a value that cannot be decoded as a miss: remove it and load it again.
-        let deadline = untyped.loader == nil ? began + untyped.cluster.callTimeout : .max
+        let deadline = untyped.loader == nil ? start + untyped.cluster.callTimeout : .max
         let stored = try await Deadline.limit(to: deadline) { try await untyped.replace(undecodable: key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
@@ -277,7 +277,7 @@ extension Cache {
         _ box: NearBox<Value>, _ key: HashedKey, _ encoded: ByteBuffer, stamp: Stamp, ttlMilliseconds: UInt64?, tags: ValueTags,
         token: NearStore.Token?, isWrite: Bool = false
     ) {
-        guard untyped.keepsNear, let token else { return }
+        guard untyped.usesNear, let token else { return }
         let near = UInt64(untyped.options.effectiveNearFor.millisecondsRoundedUp)
         let lifetime = min(near, ttlMilliseconds ?? .max)
         guard lifetime > 0, !untyped.hasPendingInvalidation(of: key, tags: tags) else { return }

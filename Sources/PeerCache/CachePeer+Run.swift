@@ -15,13 +15,13 @@ extension CachePeer {
     /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
     ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
     public func run() async throws {
-        guard cluster.life.start() else {
-            if cluster.life.wasStoppedBeforeRun { return }
+        guard cluster.lifecycle.start() else {
+            if cluster.lifecycle.wasStoppedBeforeRun { return }
             throw PeerCacheError(.alreadyRunning, "run() was already called. Create a new CachePeer to run again.")
         }
         defer { end() }
         if let problem = engine.caches.firstError { throw PeerCacheError.converting(problem) }
-        if cluster.life.isAlone {
+        if cluster.lifecycle.isAlone {
             await waitForStopRequest()
             return
         }
@@ -54,14 +54,14 @@ extension CachePeer {
     /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call it before
     /// ``run()``, that method returns immediately.
     public func stop() async {
-        if !cluster.life.requestStop() { end() }
-        await Task { await cluster.life.waitUntilStopped() }.value  // An unstructured task ignores the caller's cancellation.
+        if !cluster.lifecycle.requestStop() { end() }
+        await Task { await cluster.lifecycle.waitUntilStopped() }.value  // An unstructured task ignores the caller's cancellation.
     }
 
     private func waitForStopRequest() async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { try? await gracefulShutdown() }  // Also returns on cancellation.
-            group.addTask { await self.cluster.life.waitForStopRequest() }
+            group.addTask { await self.cluster.lifecycle.waitForStopRequest() }
             _ = await group.next()
             group.cancelAll()
         }
@@ -83,7 +83,7 @@ extension CachePeer {
     private func end() {
         engine.stop()
         broadcast.finish()
-        cluster.life.signalStopped()
+        cluster.lifecycle.signalStopped()
     }
 
     private enum StopReason: Sendable {
@@ -129,11 +129,11 @@ extension CachePeer {
                 break
             }
             switch reason {
-            case .shutdown where cluster.life.isKilled: await transport.stop(isLeaving: false)
+            case .shutdown where cluster.lifecycle.isKilled: await transport.stop(isLeaving: false)
             case .shutdown: await leave(transport)
             case .duplicateID, .clockAhead:
                 // Operations wait from here on. Do not announce a leave, because it is final for the ID, which may be a duplicate.
-                cluster.life.enter(.starting)
+                cluster.lifecycle.enter(.starting)
                 await transport.stop(isLeaving: false)
             }
             group.cancelAll()
@@ -170,7 +170,7 @@ extension CachePeer {
     private func start(_ transport: PeerTransport) async throws -> PeerAddress {
         do {
             let address = try await transport.start()
-            cluster.life.enter(.discovering(transport, waitingEnds: nil))
+            cluster.lifecycle.enter(.discovering(transport, deadline: nil))
             if let view = transport.view { engine.updater.update(view: view) }
             return address
         } catch let error as BindError {
@@ -191,7 +191,7 @@ extension CachePeer {
 
     /// Announces the leave so that other peers take over this peer's slots, finishes the requests in flight, and stops the transport.
     private func leave(_ transport: PeerTransport) async {
-        cluster.life.stop(transport)
+        cluster.lifecycle.stop(transport)
         let others = transport.view?.placed.map(\.id).filter { $0 != cluster.me } ?? []
         transport.leave()
         let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating

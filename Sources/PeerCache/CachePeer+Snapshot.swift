@@ -177,7 +177,7 @@ extension CachePeer {
     /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
     public var readiness: PeerReadiness {
         var reasons: [String] = []
-        let phase = cluster.life.currentPhase, routing = cluster.routing
+        let phase = cluster.lifecycle.currentPhase, routing = cluster.routing
         switch phase {
         case .idle: reasons.append("`run()` has not been called")
         case .starting: reasons.append("the peer is starting")
@@ -198,7 +198,7 @@ extension CachePeer {
         for member in routing.view?.placed ?? [] where member.id != cluster.me && cluster.directory.connection(to: member.id) == nil {
             reasons.append("no connection to peer \(member.id)")
         }
-        switch transport.solitude {
+        switch transport.bootstrapStatus {
         case nil:
             guard case .discovering = phase else { break }
             reasons.append(
@@ -226,7 +226,7 @@ extension CachePeer {
 
 extension PeerSnapshot.Region {
     init(_ status: RegionLink.Status) {
-        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.behind, keysWaiting: status.waiting)
+        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.lag, keysWaiting: status.waiting)
     }
 }
 

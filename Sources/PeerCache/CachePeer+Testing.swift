@@ -13,10 +13,10 @@ extension CachePeer {
         record.name = configuration.identity.name
         let member = Member(record, status: .alive), me = record.id
         let view = MembershipView(me: me, members: [member], version: 1, digest: member.digestPart)
-        cluster.table.publish(Routing(placement: .alone(PlacementMember(id: me), digest: view.digest), me: me, view: view))
+        cluster.table.publish(Routing(placement: .single(PlacementMember(id: me), digest: view.digest), me: me, view: view))
         engine.store.adoptAll()
         engine.replicator.lease.holdForever()
-        cluster.life.enter(.alone(isRun: false))
+        cluster.lifecycle.enter(.alone(isRun: false))
         // A test may keep only a handle and release the peer, so this task keeps the engine running for as long as either exists.
         cluster.tasks.start { [engine, weak usage] in
             var isInUse: Bool { usage != nil || !engine.caches.inUse.isEmpty }
@@ -40,7 +40,7 @@ extension CachePeer {
 
     /// Simulates a crash of the process. Cancel ``run()`` afterwards.
     package func kill() {
-        cluster.life.kill()
+        cluster.lifecycle.kill()
         transport.simulateCrash()
     }
 
@@ -48,7 +48,7 @@ extension CachePeer {
     package func partition(from addresses: [String]) { transport.cutOff(from: Set(addresses.compactMap { PeerAddress($0) })) }
 
     /// Whether ``run()`` has started the search for other peers.
-    package var hasStarted: Bool { cluster.life.transport != nil }
+    package var hasStarted: Bool { cluster.lifecycle.transport != nil }
 
     package var isObserver: Bool { cluster.isObserver }
 

@@ -57,7 +57,7 @@ extension KeyExplanation {
             slot: key.slot.index, owner: owner?.description,
             ownerAddress: owner.flatMap { routing.view?.member($0)?.record.address.description },
             isOwnedHere: owner == routing.me, replicas: replicaIDs.map(\.description), isHeld: false, hasNearCopy: hasNearCopy,
-            lastRead: cache.trail.last(key.hash).map(ReadSource.init))
+            lastRead: cache.history.last(key.hash).map(ReadSource.init))
         for replica in replicaIDs where answeredBy == nil {
             let response =
                 replica == routing.me

@@ -66,7 +66,7 @@ extension MissReason {
 
 extension Cache {
     /// Returns why this process's last read of a key missed, or nil if it was a hit or later reads have displaced the record.
-    package func lastMiss(_ key: Key) -> MissReason? { untyped.trail.lastMiss(untyped.hash(key.keyBytes)).map(MissReason.init) }
+    package func lastMiss(_ key: Key) -> MissReason? { untyped.history.lastMiss(untyped.hash(key.keyBytes)).map(MissReason.init) }
 }
 
 extension ReadSource {

@@ -99,7 +99,7 @@ package final class Engine: Sendable {
 
     /// Stops the engine permanently, and fails the operations that are still waiting.
     package func stop() {
-        cluster.life.enter(.stopped)
+        cluster.lifecycle.enter(.stopped)
         cancelTasks()
         plugins.send(.stopped)
         for cache in caches.inUse { cache.stop() }

@@ -74,17 +74,17 @@ package struct Outbox: Sendable {
     // MARK: Queuing
 
     /// Queues a changed key.
-    /// - Parameter isBegun: Whether the write is not visible yet. If so, the key is not sent until ``stored(_:)`` is called.
+    /// - Parameter isInProgress: Whether the write is not visible yet. If so, the key is not sent until ``stored(_:)`` is called.
     /// - Returns: `false` if the queue overflowed, in which case the affected caches will be cleared instead.
     @discardableResult
-    package mutating func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isBegun: Bool = false) -> Bool {
+    package mutating func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isInProgress: Bool = false) -> Bool {
         highest = max(highest, stamp)
         if let pending = changes[key] {
             changes[key]?.value.stamp = max(pending.value.stamp, stamp)
-            if isBegun { changes[key]?.writes += 1 }
+            if isInProgress { changes[key]?.writes += 1 }
             return true
         }
-        changes[key] = Pending(value: Change(key: key, hash: hash, stamp: stamp), writes: isBegun ? 1 : 0)
+        changes[key] = Pending(value: Change(key: key, hash: hash, stamp: stamp), writes: isInProgress ? 1 : 0)
         queue.append(key)
         bytes += key.bytes.count + Self.overhead
         guard bytes > bytesMax else { return true }
@@ -92,7 +92,7 @@ package struct Outbox: Sendable {
         return false
     }
 
-    /// Allows a key to be sent, because a write that was queued with `isBegun` has become visible or was abandoned.
+    /// Allows a key to be sent, because a write that was queued with `isInProgress` has become visible or was abandoned.
     package mutating func stored(_ key: OwnedKey) {
         guard let pending = changes[key], pending.writes > 0 else { return }
         changes[key]?.writes -= 1

@@ -49,11 +49,11 @@ package final class Plugins: Sendable {
 
 /// Observes the changes to a cache in order to propagate them to the tier or to other regions.
 package protocol WriteObserver: Sendable {
-    /// Whether ``began(_:hash:_:)`` and ``stored(_:)`` are to be called for a write at the key's owner.
+    /// Whether ``willStore(_:hash:_:)`` and ``stored(_:)`` are to be called for a write at the key's owner.
     func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool
     /// A write has been stamped but is not visible yet. This runs under the store's lock.
-    func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
-    /// A write that was passed to `began` has become visible or was abandoned.
+    func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
+    /// A write that was passed to `willStore` has become visible or was abandoned.
     func stored(_ key: OwnedKey)
     /// This peer has received a write as a replica.
     func replicated(_ hash: UInt64)
@@ -87,7 +87,7 @@ package enum ReadThrough: Sendable {
     /// The store was not asked, did not answer, or has a stale value.
     case unknown
 
-    var isNothing: Bool { if case .miss = self { true } else { false } }
+    var isMiss: Bool { if case .miss = self { true } else { false } }
 }
 
 /// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.

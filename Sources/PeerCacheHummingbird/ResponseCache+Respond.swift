@@ -30,7 +30,7 @@ extension ResponseCache {
                 } else {
                     cached = try await pages.getOrLoad(key) { old in
                         // Create this only on a miss, because copying its fields costs more than a cache hit.
-                        var own = Load(cache: self, visit: directives, address: address, variants: variants, removed: removed)
+                        var own = Load(cache: self, directives: directives, address: address, variants: variants, removed: removed)
                         defer { load = own }
                         return try await own.run(request, replacing: old, by: handler)
                     }
@@ -96,7 +96,7 @@ extension ResponseCache {
     /// Calls the handler for one request after a miss and decides what to cache. Other requests may be waiting for the result.
     private struct Load {
         let cache: ResponseCache
-        let visit: RequestDirectives
+        let directives: RequestDirectives
         let address: String
         /// The variants from which the key is derived, or nil if the key is the URL itself.
         let variants: Variants?
@@ -110,7 +110,7 @@ extension ResponseCache {
             _ request: Request, replacing old: CachedResponse?, by handler: (Request) async throws -> Response
         ) async throws -> Loaded<CachedResponse> {
             var stalePage: Page?
-            if case .page(let page)? = old, page.matchesScheme(of: visit) { stalePage = page }
+            if case .page(let page)? = old, page.matchesScheme(of: directives) { stalePage = page }
             if let stalePage, !stalePage.isUsable(cache.now) {
                 try await cache.pages.remove(key(request))
                 removed = stalePage
@@ -133,7 +133,7 @@ extension ResponseCache {
             }
         }
 
-        private func key(_ request: Request) -> String { variants?.key(address, request, visit) ?? address }
+        private func key(_ request: Request) -> String { variants?.key(address, request, directives) ?? address }
 
         /// Returns the marker that sends waiting requests, and later ones if it is stored, straight to the handler.
         private func uncacheableMarker(isStored: Bool = true) -> Loaded<CachedResponse> {
@@ -143,7 +143,7 @@ extension ResponseCache {
         private mutating func serveStale(for old: Page?, _ request: Request) -> Loaded<CachedResponse>? {
             let now = cache.now
             guard let page = old?.staleIfError(now) else { return nil }
-            var response = page.makeResponse(to: request, visit, now: now)
+            var response = page.makeResponse(to: request, directives, now: now)
             // Remove the `Cache-Status` entry for a hit, because the handler was called.
             response.headers[values: .cacheStatus] = page.response.headers[values: .cacheStatus]
             respond = .success(response)
@@ -154,7 +154,7 @@ extension ResponseCache {
             _ response: Response, _ startedAt: UInt64, _ request: Request, by handler: (Request) async throws -> Response
         ) async throws -> Loaded<CachedResponse> {
             respond = .success(response)
-            guard var policy = CachePolicy(response, to: visit, cache.options) else { return uncacheableMarker() }
+            guard var policy = CachePolicy(response, to: directives, cache.options) else { return uncacheableMarker() }
             let age = response.headers[.age].flatMap(UInt64.init).map { min($0, 1 << 40) * 1000 } ?? 0
             guard age < policy.freshMilliseconds else { return uncacheableMarker() }
             let remaining = Duration.milliseconds(policy.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
@@ -188,8 +188,8 @@ extension ResponseCache {
             }
             let page = Page(
                 status: response.status, fields: response.headers, body: collected.bytes, policy: policy,
-                generatedAt: startedAt > age ? startedAt - age : 0, scheme: visit.scheme)
-            respond = .success(page.makeResponse(to: request, visit, now: nil))
+                generatedAt: startedAt > age ? startedAt - age : 0, scheme: directives.scheme)
+            respond = .success(page.makeResponse(to: request, directives, now: nil))
             return Loaded(.page(page), ttl: .milliseconds(policy.freshMilliseconds - age), tags: response.headers.cacheTags)
         }
 

@@ -94,7 +94,7 @@ extension GossipMachine {
             dead.append(member)
             if age < Self.recentDeathWindow { recent.append(member) }
         }
-        retryAt = now + random.jittered(recent.isEmpty ? configuration.retryEvery : retryEveryYoung)
+        retryAt = now + random.jittered(recent.isEmpty ? configuration.retryEvery : retryEveryRecent)
         // Every second retry chooses among all dead members, so that a steady stream of deaths does not starve the older ones.
         retries &+= 1
         if recent.isEmpty || retries.isMultiple(of: 2) { recent = dead }
@@ -104,9 +104,9 @@ extension GossipMachine {
 
     /// Brings the next retry forward because a member has just been declared dead.
     mutating func retrySoon() {
-        let nextRetry = now + random.jittered(retryEveryYoung)
+        let nextRetry = now + random.jittered(retryEveryRecent)
         retryAt = retryAt.map { min($0, nextRetry) }
     }
 
-    private var retryEveryYoung: Duration { min(.seconds(1), configuration.retryEvery) }
+    private var retryEveryRecent: Duration { min(.seconds(1), configuration.retryEvery) }
 }

@@ -17,7 +17,7 @@ extension GossipMachine {
         /// Whether this peer has sent or received an accusation in this crash vote.
         var isAnnounced = false
         /// The first other members that sent a frame after the crash vote opened. Only as many as are needed for voting are kept.
-        var heard: [PeerID] = []
+        var received: [PeerID] = []
         /// The time of each voter's latest vote.
         var votes = SortedMap<PeerID, Instant>()
     }
@@ -47,10 +47,10 @@ extension GossipMachine {
         trace(.caseOpened(peer))
         let request = GossipMessage.ping(sequence: new.sequence, placement: digest, updates: [])
         for open in links[peer]?.open ?? [] { send(request, to: peer, on: open.id) }
-        after(Self.crashVoteTimeout, .caseReview(peer, generation: new.generation))
+        after(Self.crashVoteTimeout, .crashVoteExpiry(peer, generation: new.generation))
         guard isWatched else { return true }
         for other in randomMembers(Self.selfCheckMembers, except: crashVotes.keys) { post(request, to: other) }
-        after(random.duration(upTo: configuration.redialJitter), .caseDial(peer, generation: new.generation))
+        after(random.duration(upTo: configuration.redialJitter), .crashVoteDial(peer, generation: new.generation))
         return true
     }
 
@@ -59,7 +59,7 @@ extension GossipMachine {
         else {
             return
         }
-        after(configuration.crashVoteDialInterval, .caseDial(peer, generation: generation))
+        after(configuration.crashVoteDialInterval, .crashVoteDial(peer, generation: generation))
         guard dials.count < configuration.dialsMax else { return }
         startDial(to: member.record.address, .evidence(peer), expecting: peer, limit: configuration.crashVoteDialTimeout)
     }
@@ -85,8 +85,8 @@ extension GossipMachine {
     mutating func recordContactInCrashVotes(_ peer: PeerID) {
         for subject in crashVotes.keys where subject != peer {
             let counts = crashVotes.change(subject) { current in
-                guard current.heard.count < 2, !current.heard.contains(peer) else { return false }
-                current.heard.append(peer)
+                guard current.received.count < 2, !current.received.contains(peer) else { return false }
+                current.received.append(peer)
                 return true
             }
             if counts == true { vote(about: subject) }
@@ -142,7 +142,7 @@ extension GossipMachine {
         guard let current = crashVotes[peer], current.isWatched, let first = current.firstRejection else { return }
         let span = memberCount <= 2 ? configuration.rejectionSpanOfTwo : configuration.rejectionSpan
         let others = max(0, min(2, memberCount - 2))
-        guard current.rejections >= configuration.rejectionsMin, now - first >= span, current.heard.count >= others, healthScore <= 1,
+        guard current.rejections >= configuration.rejectionsMin, now - first >= span, current.received.count >= others, healthScore <= 1,
             now >= votingResumesAt
         else { return }
         if let last = current.votes[me.id], now - last < Self.voteAgainAfter { return }
@@ -164,7 +164,7 @@ extension GossipMachine {
     }
 
     /// Handles an accusation, vote or objection from another peer.
-    mutating func heard(_ accusation: Accusation, from peer: PeerID) {
+    mutating func received(_ accusation: Accusation, from peer: PeerID) {
         let subject = accusation.subject
         guard subject != me.id else {
             // This peer is the accused. Announce a higher incarnation, which cancels the crash vote.

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    private static let seekTwinEvery = Duration.seconds(1)
+    private static let duplicateCheckInterval = Duration.seconds(1)
     /// The discovery interval at startup, until discovery lists the other peers.
     static let resolveEverySearching = Duration.seconds(1)
 
@@ -101,7 +101,7 @@ extension GossipMachine {
         startDial(to: record.address, .duplicate, expecting: record.id, limit: configuration.dialTimeout)
     }
 
-    var canVerifyDuplicate: Bool { duplicateCheckedAt.map { now - $0 >= Self.seekTwinEvery } ?? true }
+    var canVerifyDuplicate: Bool { duplicateCheckedAt.map { now - $0 >= Self.duplicateCheckInterval } ?? true }
 
     /// Temporarily skips an address that does not belong to this cluster, and warns about it at most once per `warningEvery`.
     mutating func handleForeignAddress(at address: PeerAddress, _ reason: ForeignReason) {

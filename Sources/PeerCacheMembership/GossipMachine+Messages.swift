@@ -7,7 +7,7 @@ extension GossipMachine {
     private static let deathReportInterval = Duration.milliseconds(400)
 
     mutating func receive(_ message: GossipMessage, from peer: PeerID, on connection: ConnectionID) {
-        guard note(peer, heardOn: connection) else { return }
+        guard recordFrame(peer, on: connection) else { return }
         switch message {
         case .ping(let sequence, let placement, let updates):
             let isAccused = take(updates, from: peer, on: connection)
@@ -28,7 +28,7 @@ extension GossipMachine {
         case .updates(let placement, let updates):
             mergeAndRefute(updates, from: peer, on: connection)
             comparePlacement(placement, with: peer)
-        case .accusation(let accusation): heard(accusation, from: peer)
+        case .accusation(let accusation): received(accusation, from: peer)
         case .digest(let digest):
             if configuration.isObserver { adoptCutoff(digest, of: peer) } else { compare(digest, with: peer, on: connection) }
         case .ranges(let cutoff, let sums): compare(sums, cutoff, with: peer, on: connection)
@@ -41,7 +41,7 @@ extension GossipMachine {
 
     /// Records that a frame arrived. Returns `false` if the frame must be dropped because the connection is not open or belongs to another
     /// peer. Connections that were just closed locally still count, because the other side may not know about that yet.
-    private mutating func note(_ peer: PeerID, heardOn connection: ConnectionID) -> Bool {
+    private mutating func recordFrame(_ peer: PeerID, on connection: ConnectionID) -> Bool {
         guard connections[connection] == peer || closed.contains(where: { $0.id == connection && $0.peer == peer }) else { return false }
         let isKnown: Void? = links.change(peer) { link in
             for index in link.open.indices where link.open[index].id == connection {

@@ -144,7 +144,7 @@ extension GossipMachine {
         relays[sequence] = Relay(requester: requester, sequence: requestSequence, target: target)
         ping(target, sequence)
         after(configuration.nackAfter, .relayNack(sequence))
-        after(max(configuration.period, configuration.nackAfter * 2), .relayOver(sequence))
+        after(max(configuration.period, configuration.nackAfter * 2), .relayExpiry(sequence))
     }
 
     mutating func sendNack(_ sequence: UInt64) {

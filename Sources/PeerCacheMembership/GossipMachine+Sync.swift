@@ -8,7 +8,7 @@ extension GossipMachine {
         /// The connection on which the latest batch was requested.
         var connection: ConnectionID
         /// The IDs in the batch that is in flight. `remaining` holds those that have not been requested yet.
-        var asked: [PeerID] = []
+        var requested: [PeerID] = []
         var remaining: [PeerID]
         var movedAt: Instant
     }
@@ -163,9 +163,9 @@ extension GossipMachine {
         guard !ids.isEmpty else { return }
         dropOldSyncs()
         if let index = syncs.firstIndex(where: { $0.peer == peer }) {
-            let known = syncs[index].remaining.count + syncs[index].asked.count
+            let known = syncs[index].remaining.count + syncs[index].requested.count
             syncs[index].remaining += ids.prefix(max(0, configuration.membersMax - known))
-            if syncs[index].asked.isEmpty { requestNextBatch(index, on: connection) }
+            if syncs[index].requested.isEmpty { requestNextBatch(index, on: connection) }
         } else if syncs.count < Self.sessionsMax {
             syncs.append(SyncSession(peer: peer, connection: connection, remaining: ids, movedAt: now))
             requestNextBatch(syncs.count - 1, on: connection)
@@ -179,7 +179,7 @@ extension GossipMachine {
             return
         }
         syncs[index].remaining.removeFirst(batch.count)
-        syncs[index].asked = batch
+        syncs[index].requested = batch
         syncs[index].connection = connection
         syncs[index].movedAt = now
         send(.fetch(batch), to: syncs[index].peer, on: connection)
@@ -204,10 +204,10 @@ extension GossipMachine {
         for member in remote { merge(member, .table(peer)) }
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
         let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
-        let missing = syncs[index].asked.filter { !received.contains($0) }
+        let missing = syncs[index].requested.filter { !received.contains($0) }
         // Request the entries that did not fit again, unless the response contained none of the requested entries.
-        if missing.count < syncs[index].asked.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
-        syncs[index].asked = []
+        if missing.count < syncs[index].requested.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
+        syncs[index].requested = []
         requestNextBatch(index, on: connection)
     }
 

@@ -42,9 +42,9 @@ extension GossipMachine {
         case .dial(let peer): dialIsDue(peer)
         case .dialOverdue(let id): dialIsOverdue(id)
         case .relayNack(let sequence): sendNack(sequence)
-        case .relayOver(let sequence): relays[sequence] = nil
-        case .caseDial(let peer, let generation): dialForCrashVote(peer, generation)
-        case .caseReview(let peer, let generation): expireCrashVote(peer, generation)
+        case .relayExpiry(let sequence): relays[sequence] = nil
+        case .crashVoteDial(let peer, let generation): dialForCrashVote(peer, generation)
+        case .crashVoteExpiry(let peer, let generation): expireCrashVote(peer, generation)
         }
     }
 

@@ -153,8 +153,8 @@ extension GossipMachine {
         case dial(PeerID)
         case dialOverdue(ConnectionID)
         case relayNack(UInt64)
-        case relayOver(UInt64)
-        case caseDial(PeerID, generation: UInt64)
-        case caseReview(PeerID, generation: UInt64)
+        case relayExpiry(UInt64)
+        case crashVoteDial(PeerID, generation: UInt64)
+        case crashVoteExpiry(PeerID, generation: UInt64)
     }
 }

@@ -17,7 +17,7 @@ final class MessagePackEncoder: Encoder {
     private var kind = Kind.none
     private(set) var count = 0
     private var isMixed = false
-    private var hasTooDeep = false
+    private var exceededDepth = false
     /// The explicitly nested containers, and the offsets at which they are spliced into the buffer.
     private var nestedContainers: [(offset: Int, encoder: MessagePackEncoder)] = []
 
@@ -97,7 +97,7 @@ final class MessagePackEncoder: Encoder {
         // This method cannot throw, so a container that is too deep is discarded here and `finish` reports the error.
         let isTooDeep = (try? nesting.check()) == nil
         let encoder = MessagePackEncoder(MessagePackBuffer(), parent: isTooDeep ? nil : self, key: key)
-        if isTooDeep { hasTooDeep = true } else { nestedContainers.append((buffer.bytes.count, encoder)) }
+        if isTooDeep { exceededDepth = true } else { nestedContainers.append((buffer.bytes.count, encoder)) }
         return encoder
     }
 
@@ -107,7 +107,7 @@ final class MessagePackEncoder: Encoder {
     }
 
     private func finish(_ value: Any) throws {
-        if hasTooDeep { throw NestedTooDeep() }
+        if exceededDepth { throw NestedTooDeep() }
         guard !isMixed, kind != .single || count == 1 else {
             throw EncodingError.invalidValue(
                 value, .init(codingPath: codingPath, debugDescription: "encode(to:) wrote no value, or several of different kinds."))

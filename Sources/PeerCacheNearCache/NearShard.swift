@@ -97,7 +97,7 @@ struct NearShard {
     func record(_ position: Int) -> NearRecord { NearRecord(table.record(position)) }
 
     /// - Parameter range: The index of the hash range within this shard.
-    func floor(range: Int) -> Watermark { state.pointee.watermarks[range & (state.pointee.watermarks.count - 1)] }
+    func watermark(range: Int) -> Watermark { state.pointee.watermarks[range & (state.pointee.watermarks.count - 1)] }
 
     func raiseWatermark(range: Int, to stamp: Stamp) {
         let index = range & (state.pointee.watermarks.count - 1)

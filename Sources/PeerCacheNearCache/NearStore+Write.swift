@@ -66,7 +66,7 @@ extension NearStore {
         let shard = shard(of: key.hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
-        let watermark = shard.floor(range: watermarkIndex(of: key.hash))
+        let watermark = shard.watermark(range: watermarkIndex(of: key.hash))
         guard token?.raises == watermark.raises || stamp >= watermark.stamp, stamp.clock > clearWatermark(key.cache),
             token.map({ UInt64($0.epoch) == epoch(of: key.hash, in: key.cache) }) ?? true
         else { return .done(.superseded) }
@@ -109,7 +109,7 @@ extension NearStore {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
-        return Token(raises: shard.floor(range: watermarkIndex(of: hash)).raises, epoch: UInt16(epoch(of: hash, in: cache)))
+        return Token(raises: shard.watermark(range: watermarkIndex(of: hash)).raises, epoch: UInt16(epoch(of: hash, in: cache)))
     }
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.

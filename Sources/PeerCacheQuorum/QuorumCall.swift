@@ -87,8 +87,8 @@ final class QuorumCall: Sendable {
 
     /// The next action. It is chosen under the lock, and performed after the lock is released.
     private enum Action {
-        case ask([Int])
-        case askForValue(Int)
+        case query([Int])
+        case fetchValue(Int)
         case store(Stamp, Content, to: [Int])
         case again
         case finish(Outcome)
@@ -114,8 +114,8 @@ final class QuorumCall: Sendable {
             case .wait: return
             case .finish(let outcome): return finish(outcome)
             case .again: break
-            case .ask(let voters): for voter in voters { ask(voter) }
-            case .askForValue(let voter): fetch(from: voter)
+            case .query(let voters): for voter in voters { query(voter) }
+            case .fetchValue(let voter): fetch(from: voter)
             case .store(let stamp, let content, let voters): for voter in voters { store(content, stamp, at: voter) }
             }
         }
@@ -123,8 +123,8 @@ final class QuorumCall: Sendable {
 
     private func action(_ step: QuorumRead.Step, version: UInt64, _ values: [Int: FoundValue]) -> Action {
         switch step {
-        case .ask(let voters): return .ask(voters)
-        case .askForValue(let voter): return .askForValue(voter)
+        case .query(let voters): return .query(voters)
+        case .fetchValue(let voter): return .fetchValue(voter)
         case .write(let stamp, let voters):
             // This is a read repair. Tombstones and expired entries have no value, so both are sent as removals.
             let found = values.values.first { $0.stamp == stamp }
@@ -141,7 +141,7 @@ final class QuorumCall: Sendable {
 
     private func action(_ write: inout QuorumWrite, _ content: Content) -> Action {
         switch write.next() {
-        case .ask(let voters): return .ask(voters)
+        case .query(let voters): return .query(voters)
         case .mint(let stamp):
             write.minted(cluster.mint(above: stamp))
             return .again
@@ -149,7 +149,7 @@ final class QuorumCall: Sendable {
         case .wait: return .wait
         case .done(let stamp): return .finish(.stored(stamp))
         case .noQuorum: return .finish(.noQuorum(write.stamp))
-        case .forgotten(let stamp): return .finish(.dropped(stamp))
+        case .unstorable(let stamp): return .finish(.dropped(stamp))
         }
     }
 
@@ -157,7 +157,7 @@ final class QuorumCall: Sendable {
 
     /// Requests a voter's state for the key. After a timeout, the request is repeated, because this voter may be needed for the quorum.
     /// - Parameter timeout: The timeout in nanoseconds. It doubles with each retry, because a busy voter responds ever more slowly.
-    private func ask(_ voter: Int, timeout: Int64 = hedgeDelay) {
+    private func query(_ voter: Int, timeout: Int64 = hedgeDelay) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
             return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: value != .none))
@@ -167,13 +167,13 @@ final class QuorumCall: Sendable {
             guard case .unanswered(.timedOut) = response, until < deadline, isCurrent else {
                 return handleReadResponse(voter, VoterState(response, cache))
             }
-            askRemainingVoters()
-            ask(voter, timeout: 2 * timeout)
+            queryRemainingVoters()
+            query(voter, timeout: 2 * timeout)
         }
     }
 
     /// Sends requests to the remaining voters, because one voter is slow.
-    private func askRemainingVoters() {
+    private func queryRemainingVoters() {
         let step: [Int] = state.withLock { state in
             guard state.outcome == nil else { return [] }
             switch state.work {
@@ -185,7 +185,7 @@ final class QuorumCall: Sendable {
                 return write.queryRemainingVoters()
             }
         }
-        for voter in step { ask(voter) }
+        for voter in step { query(voter) }
     }
 
     /// Fetches the value from a voter. This runs in a task, because a large value may be queued, and is cancelled when the call finishes.
@@ -265,12 +265,12 @@ final class QuorumCall: Sendable {
         state.withLock { state in
             switch state.work {
             case .read(var read):
-                if let voterState { read.answered(voter, voterState.answer) } else { read.failed(voter) }
+                if let voterState { read.answered(voter, voterState.response) } else { read.failed(voter) }
                 if let found = voterState?.found { state.values[voter] = found }
                 state.work = .read(read)
             case .write(var write, let content):
                 if let voterState {
-                    write.answered(voter, latestKnownStamp: voterState.answer.latestKnownStamp)
+                    write.answered(voter, latestKnownStamp: voterState.response.latestKnownStamp)
                 } else {
                     write.failed(voter)
                 }
@@ -307,10 +307,10 @@ final class QuorumCall: Sendable {
 
 /// A voter's state for a key, including the value if it was requested and is stored.
 struct VoterState: Sendable {
-    var answer: QuorumRead.Response
+    var response: QuorumRead.Response
     var found: FoundValue?
 
-    init(_ response: QuorumRead.Response, found: FoundValue?) { (self.answer, self.found) = (response, found) }
+    init(_ response: QuorumRead.Response, found: FoundValue?) { (self.response, self.found) = (response, found) }
 
     /// Returns `nil` if the response is not a vote.
     init?(_ response: Response, _ cache: UntypedCache) {

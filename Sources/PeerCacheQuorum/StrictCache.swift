@@ -47,7 +47,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         guard let (outcome, _) = try await readByQuorum(key, answersMin: scheme.readFrom) else {
-            cache.trail.record(key.hash, .absent, .ownerLost)
+            cache.history.record(key.hash, .absent, .ownerLost)
             if cache.loader != nil || callerCanLoad { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) }
             throw noQuorum(to: "read")
         }
@@ -57,7 +57,7 @@ struct StrictCache: Consistency, KeyHolder {
             return .found(found)
         }
         // Voters do not report the reason for a miss.
-        cache.trail.record(key.hash, .absent)
+        cache.history.record(key.hash, .absent)
         guard cache.loader != nil || callerCanLoad else { return .found(nil) }
         let routing = cluster.routing
         guard let owner = routing.owner(key.hash) else { return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad) }
@@ -67,13 +67,13 @@ struct StrictCache: Consistency, KeyHolder {
         }
         let message = cache.message(.get(loadedBy: callerCanLoad ? .caller : .owner, known: known), key: key.bytes)
         let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, failsIfUnresponsive: true)
-        cache.trail.record(key.hash, ifMissed: response)
+        cache.history.record(key.hash, ifMissed: response)
         switch response {
         case .value(let found, _, _): return .found(found)
         case .absent: return .found(nil)
         case .load(let number, let old, let miss): return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
         case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
-            cache.trail.record(key.hash, .absent, .ownerLost)
+            cache.history.record(key.hash, .absent, .ownerLost)
             fallthrough
         case .notOwner, .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
             return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad)
@@ -90,7 +90,7 @@ struct StrictCache: Consistency, KeyHolder {
                 var found: FoundValue?
                 if voter == cluster.me {
                     found = cache.storedValue(key, orExpired: true)
-                } else if case .held(let stored) = await cache.fetch(key, from: voter, timeout: cluster.defaultTimeout, orExpired: true) {
+                } else if case .found(let stored) = await cache.fetch(key, from: voter, timeout: cluster.defaultTimeout, orExpired: true) {
                     found = stored
                 }
                 guard let found, found.stamp == known else { continue }
@@ -137,7 +137,7 @@ struct StrictCache: Consistency, KeyHolder {
     ) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
         let deadline = quorumDeadline
         return try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters in
-            let read = QuorumRead(scheme, voters: voters.count, answersMin: answersMin)
+            let read = QuorumRead(scheme, voters: voters.count, responsesMin: answersMin)
             let outcome = await QuorumCall(
                 self, key, .read(read), voters: voters, placement: routing.digest, deadline: deadline
             ).run()
@@ -237,7 +237,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Local votes
 
-    func hasSlot(_ hash: UInt64) -> Bool { cache.store.isHeld(Slot(hash: hash)) }
+    func hasSlot(_ hash: UInt64) -> Bool { cache.store.isStored(Slot(hash: hash)) }
 
     /// Handles this peer's own quorum read as a voter. Returns `nil` if this peer does not vote on the slot.
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {

@@ -49,7 +49,7 @@ package final class VoteTable: Votes {
             cache.counters.add(.served)
             let key = request.key, miss = cache.missReason(key)
             request.callers.joinLoad(key, of: cache, known: known, for: reply, callerCanLoad: loader == .caller) {
-                cache.answer(reply, with: $0, miss: miss)
+                cache.respond(reply, with: $0, miss: miss)
             }
         case .refresh(let stamp): if mayLoad(callerCanLoad: false, known: stamp) { cache.refresh(request.key, above: stamp) }
         case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):

@@ -137,7 +137,7 @@ package final class VoterDriver: Plugin {
     ///   - deadline: The monotonic time in nanoseconds at which the asker gives up and asks again. If expired requests were answered,
     ///     a backlog would never shrink.
     ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
-    package func answer(
+    package func respond(
         _ seal: Seal, _ scheme: QuorumScheme, until deadline: Int64,
         completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
@@ -147,11 +147,11 @@ package final class VoterDriver: Plugin {
         }
         executor.execute {
             self.queuedSeals.subtract(1, ordering: .relaxed)
-            completion(ClusterClock.monotonicNanoseconds < deadline ? self.answer(seal, scheme) : nil)
+            completion(ClusterClock.monotonicNanoseconds < deadline ? self.respond(seal, scheme) : nil)
         }
     }
 
-    private func answer(_ seal: Seal, _ scheme: QuorumScheme) -> SealResponse? {
+    private func respond(_ seal: Seal, _ scheme: QuorumScheme) -> SealResponse? {
         let (response, isNew): (SealResponse?, Bool) = state.withLock { state in
             guard let position = state.voters.firstIndex(where: { $0.votes.scheme == scheme }) else {
                 return (nil, add(scheme, to: &state) != nil)
@@ -202,7 +202,7 @@ package final class VoterDriver: Plugin {
         for effect in effects {
             switch effect {
             case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.scheme == scheme }.map(\.index))
-            case .discard(let slot): replicator.forget(slot, replicas) { $0.scheme == scheme }
+            case .discard(let slot): replicator.discard(slot, replicas) { $0.scheme == scheme }
             case .reset(let slot):
                 // All earlier writes are below the new watermark, so reads of them are misses.
                 let stamp = cluster.mint(above: .zero)
@@ -234,7 +234,7 @@ package final class VoterDriver: Plugin {
             case .call(let id, let request, let other):
                 let executor = if case .pull = request { transferExecutor } else { executor }
                 let task = cluster.tasks.start(on: executor) {
-                    self.handle(.answered(id, await self.ask(request, scheme, of: other)), scheme)
+                    self.handle(.answered(id, await self.send(request, scheme, of: other)), scheme)
                 }
                 // Too many tasks are running, so the machine has to ask again later.
                 if task == nil { handle(.answered(id, .none), scheme) }
@@ -244,7 +244,7 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func ask(_ request: VoterMachine.Request, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Response {
+    private func send(_ request: VoterMachine.Request, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Response {
         switch request {
         case .seal(let seal):
             let message = Message(.seal(placement: seal.placement), body: PayloadEncoder.seal(seal, scheme))

@@ -99,7 +99,7 @@ package struct VoterServer: Plugin {
     private func seal(_ message: IncomingMessage, under placement: UInt64) {
         let reply = message.reply, replicator = voters.replicator
         guard let (seal, scheme) = try? PayloadDecoder.seal(message.body, placement: placement) else { return reply.reject(.malformed) }
-        voters.answer(seal, scheme, until: message.deadline) { [cluster] response in
+        voters.respond(seal, scheme, until: message.deadline) { [cluster] response in
             guard let response else { return reply.send(cluster.notOwner) }
             let bytes = PayloadEncoder.sealAnswer(
                 response, clearWatermarks: replicator.slotExchange.clearedCaches, tags: replicator.store.legacyTagRemovals)

@@ -11,7 +11,7 @@ package final class Cluster: Sendable {
     package let logger: Logger
     /// Notified when the lifecycle phase, member list, placement, connections or the state of a slot change.
     package let changes = ChangeSignal()
-    package let life: PeerLifecycle
+    package let lifecycle: PeerLifecycle
     package let directory: ConnectionDirectory
     package let table: RoutingTable
     /// Runs the background work that involves other peers.
@@ -30,7 +30,7 @@ package final class Cluster: Sendable {
         (self.valueBytesMax, self.valueLimitDescription, defaultTimeout) = (
             valueBytesMax, valueLimitDescription, RequestTimeout(requestTimeout)
         )
-        life = PeerLifecycle(changes: changes, startTimeout: requestTimeout, logger: logger)
+        lifecycle = PeerLifecycle(changes: changes, startTimeout: requestTimeout, logger: logger)
         directory = ConnectionDirectory(changes: changes)
         table = RoutingTable(Routing(placement: .empty, me: me, view: nil), changes: changes)
     }
@@ -51,7 +51,7 @@ package final class Cluster: Sendable {
     }
 
     /// Asks a peer for its member list.
-    package func synchronize(with peer: PeerID) { life.transport?.synchronize(with: peer) }
+    package func synchronize(with peer: PeerID) { lifecycle.transport?.synchronize(with: peer) }
 
     // MARK: Requests
 
@@ -73,7 +73,7 @@ package final class Cluster: Sendable {
         // The remaining keys of an overdue call would otherwise each wait for an unresponsive peer.
         let failsIfUnresponsive = failsIfUnresponsive || now >= limit.deadline
         let mustSend = if case .replicate = message.request { true } else { false }
-        var measured = MeasuredCall(connection, began: now, cluster: name)
+        var measured = MeasuredCall(connection, startedAt: now, cluster: name)
         let result = await connection.call(
             nowNanoseconds: now, deadlineNanoseconds: now &+ timeout, large: message.content?.large, mustSend: mustSend,
             isAbandoned: isAbandoned, failsFastIfUnresponsive: failsIfUnresponsive, silenceLimit: limit.silenceLimit(at: now)
@@ -114,7 +114,7 @@ package final class Cluster: Sendable {
     /// Connects to any of the peers that are not connected yet. Observers need this because they open most connections on demand.
     package func connectIfNeeded(_ peers: [PeerID]) async {
         let missing = peers.filter { !isConnected(to: $0) }
-        for peer in missing { life.transport?.connect(to: peer) }
+        for peer in missing { lifecycle.transport?.connect(to: peer) }
         for peer in missing { await waitForConnection(to: peer, orChangeOf: routing.digest, within: .milliseconds(500)) }
     }
 
@@ -135,7 +135,7 @@ package final class Cluster: Sendable {
     @discardableResult
     package func waitForConnection(to other: PeerID?, orChangeOf digest: UInt64, within timeout: Duration) async -> Bool {
         let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
-        if isObserver, let other, !isConnected(to: other) { life.transport?.connect(to: other) }
+        if isObserver, let other, !isConnected(to: other) { lifecycle.transport?.connect(to: other) }
         return await changes.wait(until: deadline) {
             if routing.digest != digest { return true }
             guard let other else { return false }

@@ -7,16 +7,16 @@ package final class PeerLifecycle: Sendable {
         case starting
         /// The peer is listening, but is still discovering or placing other peers. An observer is in this phase while it knows of no peer
         /// that holds slots. Operations wait, because the other peers would not see their writes. They share a single `requestTimeout`,
-        /// which ends at `waitingEnds` (in monotonic nanoseconds, or `nil` if no operation has waited yet).
-        case discovering(PeerTransport, waitingEnds: Int64?)
+        /// which ends at `deadline` (in monotonic nanoseconds, or `nil` if no operation has waited yet).
+        case discovering(PeerTransport, deadline: Int64?)
         /// The peer has joined its cluster.
         case running(PeerTransport)
         /// The peer has no network and owns all keys. This is used in unit tests.
         /// - Parameter isRun: Whether `run()` has been called, which is optional for such a peer.
         case alone(isRun: Bool)
         /// The peer is handing off its slots.
-        /// - Parameter speaksAsOwner: Whether the peer had joined its cluster before it began to stop.
-        case stopping(PeerTransport, speaksAsOwner: Bool)
+        /// - Parameter hadJoined: Whether the peer had joined its cluster before it began to stop.
+        case stopping(PeerTransport, hadJoined: Bool)
         /// The peer has stopped and cannot be restarted.
         case stopped
     }
@@ -120,7 +120,7 @@ package final class PeerLifecycle: Sendable {
         transition { phase in
             switch phase {
             case .discovering(let transport, _) where isFound: .running(transport)
-            case .running(let transport) where !isFound: .discovering(transport, waitingEnds: nil)
+            case .running(let transport) where !isFound: .discovering(transport, deadline: nil)
             default: nil
             }
         }
@@ -128,8 +128,8 @@ package final class PeerLifecycle: Sendable {
 
     package func stop(_ transport: PeerTransport) {
         transition { phase in
-            if case .running = phase { return .stopping(transport, speaksAsOwner: true) }
-            return .stopping(transport, speaksAsOwner: false)
+            if case .running = phase { return .stopping(transport, hadJoined: true) }
+            return .stopping(transport, hadJoined: false)
         }
     }
 
@@ -188,7 +188,7 @@ package final class PeerLifecycle: Sendable {
     private func sharedDeadline(_ own: Int64) -> Int64 {
         phase.withLock { phase in
             guard case .discovering(let transport, let shared) = phase else { return own }
-            if shared == nil { phase = .discovering(transport, waitingEnds: own) }
+            if shared == nil { phase = .discovering(transport, deadline: own) }
             return min(own, shared ?? own)
         }
     }

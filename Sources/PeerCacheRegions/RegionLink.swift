@@ -21,9 +21,9 @@ package final class RegionLink: Sendable {
         var nextTryAt: Int64 = 0
         var isProbing = false
         /// The time of the last response in milliseconds since 1970, or 0 if there has been none.
-        var answeredAt: Int64 = 0
+        var respondedAt: Int64 = 0
         /// When the first request failed, and whether that has been logged. These apply only until the region's first response.
-        var askedSince: Int64 = 0, isReported = false
+        var failingSince: Int64 = 0, isReported = false
         /// The length and end of the last outage that lasted several seconds, in milliseconds.
         var lastOutage: (length: Int64, ended: Int64) = (0, 0)
 
@@ -32,14 +32,14 @@ package final class RegionLink: Sendable {
         mutating func recordOutcome(_ didRespond: Bool, at now: Int64) -> Bool {
             let wasDown = isDown
             if didRespond {
-                if answeredAt > 0, now - answeredAt > RegionLink.outageThreshold { lastOutage = (now - answeredAt, now) }
-                (isDown, answeredAt) = (false, now)
-            } else if now - answeredAt >= RegionLink.outageThreshold {
+                if respondedAt > 0, now - respondedAt > RegionLink.outageThreshold { lastOutage = (now - respondedAt, now) }
+                (isDown, respondedAt) = (false, now)
+            } else if now - respondedAt >= RegionLink.outageThreshold {
                 (isDown, nextTryAt) = (true, now + RegionLink.pause)
             }
-            if !didRespond, answeredAt == 0 {
-                if askedSince == 0 { askedSince = now }
-                guard !isReported, now - askedSince >= RegionLink.reportAfter else { return false }
+            if !didRespond, respondedAt == 0 {
+                if failingSince == 0 { failingSince = now }
+                guard !isReported, now - failingSince >= RegionLink.reportAfter else { return false }
                 isReported = true
                 return true
             }
@@ -118,7 +118,7 @@ package final class RegionLink: Sendable {
         /// Whether the region has responded within the last few seconds.
         package var isReachable: Bool
         /// The age of the oldest unacknowledged change, in milliseconds.
-        package var behind: Int64
+        package var lag: Int64
         package var waiting: Int
     }
 
@@ -126,7 +126,7 @@ package final class RegionLink: Sendable {
         let now = now
         return state.withLock { state in
             let oldest = [state.outbox.oldest.map { Int64(clamping: $0.milliseconds) }, state.dirtyBuckets.oldest].compactMap(\.self).min()
-            return Status(name: name, isReachable: !state.isDown, behind: oldest.map { max(0, now - $0) } ?? 0, waiting: state.outbox.count)
+            return Status(name: name, isReachable: !state.isDown, lag: oldest.map { max(0, now - $0) } ?? 0, waiting: state.outbox.count)
         }
     }
 
@@ -136,7 +136,7 @@ package final class RegionLink: Sendable {
     // MARK: Queuing
 
     package func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
-        state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isBegun: true) }
+        state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isInProgress: true) }
     }
 
     package func stored(_ key: OwnedKey) {
@@ -186,7 +186,7 @@ package final class RegionLink: Sendable {
         advance()
         let now = now
         let observer = state.withLock { state -> RemoteRegion? in
-            guard let observer = state.remote, !state.isProbing, now - state.answeredAt >= Self.probeEvery else { return nil }
+            guard let observer = state.remote, !state.isProbing, now - state.respondedAt >= Self.probeEvery else { return nil }
             state.isProbing = true
             return observer
         }
@@ -282,11 +282,11 @@ package final class RegionLink: Sendable {
         for _ in 0..<Self.maxValueAttempts {
             if reply.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
             let value = self.value(writtenBy: change, in: cache)
-            switch response.next(isHeld: value != nil) {
+            switch response.next(hasValue: value != nil) {
             case .sendValue(let seen):
                 reply = await observer.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
                 if case .done = reply { return }
-            case .ask(let seen): reply = await observer.invalidate(key, of: cache, seen: seen)
+            case .retry(let seen): reply = await observer.invalidate(key, of: cache, seen: seen)
             case .stop: return
             }
             if reply != .none { response = reply }
@@ -308,7 +308,7 @@ package final class RegionLink: Sendable {
                 _ = state.outbox.acknowledge(delivered)
                 let late = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
                 // The other region's databases may be just as late as this batch was, so invalidate its buckets again later.
-                if late > Self.lateAfter { state.dirtyBuckets.scheduleRepeat(delivered.buckets, late: late, lag: lag, at: now) }
+                if late > Self.lateAfter { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: late, lag: lag, at: now) }
             case .buckets:
                 if undelivered == nil {
                     state.dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))

@@ -23,17 +23,17 @@ enum RegionResponse: Hashable, Sendable {
     enum Step: Hashable, Sendable {
         case sendValue(seen: Stamp)
         /// Repeat the request after a short delay.
-        case ask(seen: Stamp)
+        case retry(seen: Stamp)
         case stop
     }
 
     /// Decides whether to send the value. If both regions wrote the key, both must drop it and reload it from the database. The value is
     /// therefore sent only if it has survived all earlier invalidations from the other region.
-    /// - Parameter isHeld: Whether this region still has the value, checked after the response arrived.
-    func next(isHeld: Bool) -> Step {
+    /// - Parameter hasValue: Whether this region still has the value, checked after the response arrived.
+    func next(hasValue: Bool) -> Step {
         switch self {
-        case .done(let seen) where seen > .zero && isHeld: .sendValue(seen: seen)
-        case .possibleConflict(let seen) where isHeld: .ask(seen: seen)
+        case .done(let seen) where seen > .zero && hasValue: .sendValue(seen: seen)
+        case .possibleConflict(let seen) where hasValue: .retry(seen: seen)
         case .none, .done, .possibleConflict, .stampChanged: .stop
         }
     }

@@ -40,11 +40,11 @@ package struct RegionServer: Plugin {
         let content = Content(request.message.content), wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
             if valueDigest != 0, cache.storedValue(key).map(digest) == valueDigest {
-                return answer(reply, cache, key, at: cache.guardStamp(key), wasWritten)
+                return respond(reply, cache, key, at: cache.knownStamp(key), wasWritten)
             }
         } else {
-            guard cache.guardStamp(key) == seen else { return reply.reject(.overtaken) }
-            if content.isRemoval || wasWritten { return answer(reply, cache, key, at: seen, wasWritten) }
+            guard cache.knownStamp(key) == seen else { return reply.reject(.overtaken) }
+            if content.isRemoval || wasWritten { return respond(reply, cache, key, at: seen, wasWritten) }
         }
         callers.start(reply) {
             var write = KeyOwner.Write(content: .tombstone())
@@ -55,7 +55,7 @@ package struct RegionServer: Plugin {
             switch stored.status {
             case .notOwner: reply.send(cluster.notOwner)
             case .overtaken: reply.reject(.overtaken)
-            default: self.answer(reply, cache, key, at: stored.stamp, wasWritten)
+            default: self.respond(reply, cache, key, at: stored.stamp, wasWritten)
             }
         }
     }
@@ -65,7 +65,7 @@ package struct RegionServer: Plugin {
     }
 
     /// - Parameter wasWritten: Whether a local write of the key may have been unsent before the request was applied.
-    private func answer(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
+    private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
         guard cache.options.sendsValuesToRegions else { return reply.send(.ok) }
         reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))
     }

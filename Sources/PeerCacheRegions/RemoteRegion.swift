@@ -24,7 +24,7 @@ struct RemoteRegion: Sendable {
         let value = cache.storedValue(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
         let message = cache.message(.invalidateFromRegion(digest: value, expected: seen), key: key.bytes, content: content)
         let result = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionResponse> in
-            guard case .ask(let owner) = step else { return .done(RegionResponse.none) }
+            guard case .send(let owner) = step else { return .done(RegionResponse.none) }
             switch await cluster.call(owner, message, timeout: cluster.defaultTimeout) {
             case .invalidated(let known, let mayConflict): return .done(mayConflict ? .possibleConflict(known) : .done(known))
             case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
@@ -72,7 +72,7 @@ struct RemoteRegion: Sendable {
 
     private static let roundsMax = 5
 
-    /// Calls `ask` with the placement's digest until it succeeds without a placement change, for a limited number of rounds.
+    /// Calls `send` with the placement's digest until it succeeds without a placement change, for a limited number of rounds.
     private func untilMembersAgree(_ send: (UInt64) async -> Bool) async -> Bool {
         for _ in 0..<Self.roundsMax {
             let routing = cluster.routing

@@ -40,24 +40,24 @@ extension ByteStore {
     /// - Parameters:
     ///   - valueBytesMax: Called before each value. If the value is longer than the result, `body` receives `nil` instead of the bytes.
     ///   - body: Receives the tags followed by the value (``EntryInfo/split(_:)``). It runs under the lock and must not call the store.
-    ///   - gathered: Receives the watermark of each cache that is being transferred into the slot.
+    ///   - cacheWatermark: Receives the watermark of each cache that is being transferred into the slot.
     /// - Returns: The bucket's eviction watermark, or `nil` if the store does not hold the slot.
     /// - Complexity: O(entries in the bucket), without releasing the shard's lock.
     package func readBucket(
         _ bucket: BucketIndex, now: Tick, withExpired: Bool = false, valueBytesMax: () -> Int,
-        gathered: (CacheIndex, Stamp) -> Void = { _, _ in },
+        cacheWatermark: (CacheIndex, Stamp) -> Void = { _, _ in },
         _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
     ) -> Stamp? {
         guard bucket.index >= 0 else { return nil }
         return shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
-            guard shard.slots.isHeld(bucket.slot) else { return nil }
+            guard shard.slots.isStored(bucket.slot) else { return nil }
             var omitted = Stamp.zero
             let watermark = shard.bucket(bucket, now: now, valueBytesMax: valueBytesMax) { id, key, info, value in
                 let fresh = info.withoutStaleWindow(staleWindow(of: id.cache))
                 if !withExpired, let expiry = fresh.expiry, now.isAtOrAfter(expiry) { return omitted = max(omitted, info.stamp) }
                 body(id, key, fresh, value)
             }
-            shard.transferWatermarks.visit(bucket) { gathered(CacheIndex($0), $1) }
+            shard.transferWatermarks.visit(bucket) { cacheWatermark(CacheIndex($0), $1) }
             return max(watermark, omitted)
         }
     }

@@ -45,7 +45,7 @@ extension ByteStore {
     /// Discards all cache clears and tag removals, because the peer's clock has moved backwards. Call this only while no slot is stored.
     package func resetClearWatermarks() {
         shared.caches.pointee.resetWatermarks()
-        shared.tags.pointee.forget()
+        shared.tags.pointee.discardAll()
     }
 
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was. This watermark is sent to every peer that

@@ -40,7 +40,7 @@ extension Shard {
     fileprivate func keys(
         of cache: UInt16, from hash: UInt32, now: Tick, _ body: (UInt32, UnsafeRawBufferPointer) -> Void
     ) -> (count: Int, next: UInt64) {
-        let location = index.place(hash)
+        let location = index.location(hash)
         var count = 0
         index.forEach(in: location.word) { handle in
             count += 1

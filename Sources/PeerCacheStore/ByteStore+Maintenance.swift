@@ -58,10 +58,10 @@ extension ByteStore {
         memory.counted = shared.budget.pointee.usedBytes
         for cache in 0..<UInt16(shared.caches.pointee.count) { memory.charged += usage(of: CacheIndex(cache)).bytes }
         for number in 0..<shardCount {
-            let (counts, slots) = cells[number].withLock { ($0.counts, $0.slots.heldCount) }
+            let (counts, slots) = cells[number].withLock { ($0.counts, $0.slots.storedCount) }
             memory.entries += counts.entries - counts.tombstones
             memory.tombstones += counts.tombstones
-            memory.slotsHeld += slots
+            memory.storedSlots += slots
             memory.evictions += counts.evictions
             memory.expiries += counts.expiries
             memory.collections += counts.collections

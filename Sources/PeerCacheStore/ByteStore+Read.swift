@@ -158,7 +158,7 @@ extension ByteStore {
         -> OptimisticRead
     {
         let cell = shard(of: id)
-        let seqLock = reader.gate(Slot(hash: id.hash).index &>> shardShift)
+        let seqLock = reader.seqLock(Slot(hash: id.hash).index &>> shardShift)
         if shared.sample.pointee.isSampled(id.hash) { shared.sample.pointee.read(id.hash, now: now) }
         for _ in 0..<Self.attempts {
             let number = seqLock.beginRead()
@@ -214,20 +214,20 @@ struct OptimisticRead {
 struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is read atomically.
     private let roots: UnsafeMutablePointer<Atomic<UInt32>>
     private let rootShift: UInt32
-    private let gates: UnsafeMutableRawPointer
+    private let seqLocks: UnsafeMutableRawPointer
     let base: UnsafeMutableRawPointer
     let arena: UnsafeMutablePointer<Arena>
 
     init(plan: FixedLayout, fixed: UnsafeMutableRawPointer, arena: UnsafeMutablePointer<Arena>) {
         roots = plan.roots(fixed)
         rootShift = plan.rootShift
-        gates = plan.seqLocks(fixed)
+        seqLocks = plan.seqLocks(fixed)
         base = arena.pointee.base
         self.arena = arena
     }
 
     @inline(__always)
-    func gate(_ shard: Int) -> SeqLock { SeqLock(gates + shard &* SeqLock.bytes) }
+    func seqLock(_ shard: Int) -> SeqLock { SeqLock(seqLocks + shard &* SeqLock.bytes) }
 
     /// Looks up a key. The entry's key and value are copied to `buffer` first, and the key is compared in that copy.
     @inline(__always)

@@ -26,7 +26,7 @@ extension ByteStore {
         func room(_ limit: Int, shards: Int) -> Int {
             max(0, limit - Int(rest * Double(limit)) - bounded - FixedLayout(limit: limit, shards: shards).bytes)
         }
-        return shared.sample.pointee.outlook(
+        return shared.sample.pointee.estimate(
             ModelCapacities(
                 half: room(memory.limit / 2, shards: max(1, shardCount / 2)), same: room(memory.limit, shards: shardCount),
                 double: room(2 * memory.limit, shards: shardCount)))

@@ -27,18 +27,18 @@ extension ByteStore {
 
     /// Releases a slot, and removes its entries and watermarks. This takes O(entries in the slot), without releasing the shard's lock.
     package func release(_ slot: Slot) {
-        shard(ofSlot: slot.index)?.pointee.withLock { $0.forget(slot.index) }
+        shard(ofSlot: slot.index)?.pointee.withLock { $0.releaseSlot(slot.index) }
     }
 
     /// Removes the matching caches' entries from a slot that is still stored for other caches. Watermarks are not raised, because this peer
     /// no longer serves those entries. This takes O(entries in the slot), without releasing the shard's lock.
     package func release(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
-        shard(ofSlot: slot.index)?.pointee.withLock { $0.forgetEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
+        shard(ofSlot: slot.index)?.pointee.withLock { $0.discardEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
     }
 
     /// Returns whether the slot has been adopted and not released since, in O(1).
-    package func isHeld(_ slot: Slot) -> Bool {
-        shard(ofSlot: slot.index)?.pointee.withLock { $0.slots.isHeld(slot.index) } ?? false
+    package func isStored(_ slot: Slot) -> Bool {
+        shard(ofSlot: slot.index)?.pointee.withLock { $0.slots.isStored(slot.index) } ?? false
     }
 
     /// Returns whether a slot has neither entries nor watermarks, so that transferring it would have no effect. This includes slots that
@@ -52,7 +52,7 @@ extension ByteStore {
     /// - Parameter cacheWatermark: Returns the watermark of each cache. If it is `nil`, `stamp` applies to all caches.
     package func raiseWatermark(of bucket: BucketIndex, to stamp: Stamp, cacheWatermark: ((CacheIndex) -> Stamp)? = nil) {
         shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
-            shard.slots.raiseFloor(bucket, to: stamp)
+            shard.slots.raiseWatermark(bucket, to: stamp)
             shard.transferWatermarks.raise(bucket) { cacheWatermark?(CacheIndex($0)) ?? stamp }
             shard.watermarks.raiseAll { cacheWatermark?(CacheIndex($0)) ?? stamp }
         }
@@ -60,11 +60,11 @@ extension ByteStore {
 
     /// Raises the watermarks as if an entry of the key with this stamp had been dropped.
     package func raiseWatermark(for id: KeyID, to stamp: Stamp) {
-        shard(of: id).pointee.withLock { $0.raiseFloor(hash: UInt32(id.hash >> 32), to: stamp, of: id.cache.value) }
+        shard(of: id).pointee.withLock { $0.raiseWatermark(hash: UInt32(id.hash >> 32), to: stamp, of: id.cache.value) }
     }
 
     /// Returns a bucket's eviction watermark in O(1), or ``Stamp/zero`` if the store does not hold the slot.
     package func watermark(of bucket: BucketIndex) -> Stamp {
-        shard(ofSlot: bucket.slot)?.pointee.withLock { $0.slots.floor(bucket) } ?? .zero
+        shard(ofSlot: bucket.slot)?.pointee.withLock { $0.slots.watermark(bucket) } ?? .zero
     }
 }

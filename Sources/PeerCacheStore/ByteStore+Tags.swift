@@ -47,7 +47,7 @@ extension ByteStore {
 
     /// Returns the tags of a stored value.
     package func tags(_ id: KeyID, _ key: RawSpan) -> ValueTags {
-        withShard(of: id, key) { shard, key in shard.held(id, key).flatMap { shard.withTags($0) { ValueTags($0) } } ?? .empty }
+        withShard(of: id, key) { shard, key in shard.storedEntry(id, key).flatMap { shard.withTags($0) { ValueTags($0) } } ?? .empty }
     }
 
     // MARK: Memory of the log
@@ -119,12 +119,12 @@ extension Shard {
 
     /// The latest known stamp of a key. If the value was removed by a tag, this is above the value's stamp, so that an update which read the
     /// value notices the removal.
-    func guardStamp(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> Stamp {
+    func latestKnownStamp(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> Stamp {
         let handle = find(id, key)
-        guard handle != 0 else { return floor(id) }
+        guard handle != 0 else { return watermark(id) }
         let entry = entries[handle]
         guard isCleared(entry) else { return entry.stamp }
-        return entry.tagCount > 0 ? max(floor(id), entry.stamp.successor) : floor(id)
+        return entry.tagCount > 0 ? max(watermark(id), entry.stamp.successor) : watermark(id)
     }
 
     /// Drops matching tagged values, one block of the index at a time, and returns the hash at which to continue.
@@ -133,7 +133,7 @@ extension Shard {
     ) -> UInt64 {
         var cursor = start, work = 0
         while cursor < index.hashes.upperBound, work < workMax {
-            let hash = UInt32(truncatingIfNeeded: cursor), location = index.place(hash)
+            let hash = UInt32(truncatingIfNeeded: cursor), location = index.location(hash)
             cursor = index.end(of: location, hash)
             index.withHandles(in: location.word) { handles in
                 for handle in handles {

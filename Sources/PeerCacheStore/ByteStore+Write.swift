@@ -92,7 +92,7 @@ extension ByteStore {
         guard let cell = shared.caches.pointee.cell(request.id.cache.value) else { return (.notReplica, .zero) }
         let own = shard(of: request.id)
         var request = request
-        request.afterlife = cell.pointee.afterlife.load(ordering: .relaxed)
+        request.staleWindow = cell.pointee.staleWindow.load(ordering: .relaxed)
         var pending = PendingWrite()
         var rounds = 0
         while true {
@@ -107,7 +107,7 @@ extension ByteStore {
                     enforceQuota(request.id.cache.value, from: request.id.slot.index &>> shardShift &+ 1)
                 }
                 return (result, stamp)
-            case .again: break
+            case .retry: break
             case .blocked(let donor):
                 // No lock is held here. If no other shard can free a page, the next attempt is the last one.
                 if freePages(1, from: donor, except: own) == 0, !mayChooseDonor { rounds = Self.roundsMax }

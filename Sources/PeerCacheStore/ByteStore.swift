@@ -124,9 +124,9 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
 
     /// Returns the metadata of a key's entry, including tombstones and expired entries, but not cleared ones. This does not affect the
     /// eviction order.
-    package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.held(id, $1)?.info } }
+    package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.storedEntry(id, $1)?.info } }
 
     /// Returns the key's latest known stamp, which a write must exceed. This is the entry's stamp or, without an entry, the higher of the
     /// bucket's and the cache's watermarks. If the value was removed by a tag, the result is above the value's stamp.
-    package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.guardStamp(id, $1) } }
+    package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.latestKnownStamp(id, $1) } }
 }

@@ -11,7 +11,7 @@ struct CacheCell: ~Copyable {
     /// Whether the cache's values begin with a ``SourceVersion``.
     let isVersioned = Atomic<Bool>(false)
     /// The stale window in ticks.
-    let afterlife = Atomic<UInt32>(0)
+    let staleWindow = Atomic<UInt32>(0)
 }
 
 /// The usage counters of one cache in one shard. Any thread may read them. They are only written under the shard's lock, so updates need no

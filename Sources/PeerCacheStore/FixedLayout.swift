@@ -8,7 +8,7 @@ struct FixedLayout {
     /// The number of index roots, which is a power of two.
     let roots: Int
     private let slotBytes: Int
-    private let gateOffset: Int
+    private let seqLockOffset: Int
     private let tables: Int
     let bytes: Int
 
@@ -20,8 +20,8 @@ struct FixedLayout {
         // With few roots, they stay in the CPU cache and a small store has dense blocks. Larger stores add directories.
         roots = max(shards, min(1024, max(128, ByteStore.powerOfTwo(atMost: limit >> 13))))
         slotBytes = SlotTable.tableBytes(slots: Slot.count / shards, watermarksPerSlot: watermarksPerSlot)
-        gateOffset = (roots * 4 + 127) & ~127
-        tables = gateOffset + shards * SeqLock.bytes
+        seqLockOffset = (roots * 4 + 127) & ~127
+        tables = seqLockOffset + shards * SeqLock.bytes
         bytes = (tables + shards * (Self.tableBytes + slotBytes) + 4095) & ~4095
     }
 
@@ -32,7 +32,7 @@ struct FixedLayout {
         fixed.assumingMemoryBound(to: Atomic<UInt32>.self)
     }
 
-    func seqLocks(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer { fixed + gateOffset }
+    func seqLocks(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer { fixed + seqLockOffset }
 
     /// Creates a shard. `fixed` must point to ``bytes`` zeroed bytes that outlive it.
     func shard(

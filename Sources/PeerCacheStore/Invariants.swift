@@ -71,7 +71,7 @@ extension Shard {
         while hash < index.hashes.upperBound {
             let start = UInt32(truncatingIfNeeded: hash)
             index.forEachDirectory(from: start) { recount.items[Int(IndexWord.directoryClass($0.word.depth))] += 1 }
-            let location = index.place(start)
+            let location = index.location(start)
             if !location.word.isEmpty {
                 recount.items[Int(IndexWord.linesClass(location.word.lines))] += 1
                 index.forEach(in: location.word) { count($0, &recount) }
@@ -102,7 +102,7 @@ extension Shard {
         }
         if layout.isChain != state.isChain { recount.problem = "entry \(handle) has the wrong layout" }
         if find(entry.id, key(entry)) != handle { recount.problem = "entry \(handle) is not found by its key" }
-        if !slots.isHeld(entry.slot) { recount.problem = "entry \(handle) is in a slot that is not stored" }
+        if !slots.isStored(entry.slot) { recount.problem = "entry \(handle) is in a slot that is not stored" }
     }
 
     private func checkOrder(values: Int) -> String? {

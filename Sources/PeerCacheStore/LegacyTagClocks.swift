@@ -4,7 +4,7 @@ internal import Synchronization
 /// One clock of the ``LegacyTagClocks``, in the form in which responses to takeover and seal requests carry it.
 package struct LegacyTagRemoval: Hashable, Sendable {
     /// The clock's position in the filter, which is less than ``LegacyTagClocks/count``.
-    package var place: UInt16
+    package var position: UInt16
     package var clock: UInt64
 
     /// The encoded size of the position and the clock, which are both little-endian.
@@ -12,7 +12,7 @@ package struct LegacyTagRemoval: Hashable, Sendable {
     /// The number of distinct positions, and so the maximum number of removals in a message.
     package static let countMax = LegacyTagClocks.count
 
-    package init(place: UInt16, clock: UInt64) { (self.place, self.clock) = (place, clock) }
+    package init(position: UInt16, clock: UInt64) { (self.position, self.clock) = (position, clock) }
 }
 
 /// The tag removals of peers of commit a5176cb: a Bloom filter of clocks that all caches share. A tag selects four clocks, and a value is
@@ -22,7 +22,7 @@ package struct LegacyTagRemoval: Hashable, Sendable {
 struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer and all clocks are atomic.
     /// The number of clocks, which must be a power of two.
     static let count = 16_384
-    private static let placesOfTag = 4
+    private static let positionsPerTag = 4
 
     static let charge = MallocSize.charge(count * MemoryLayout<Atomic<UInt64>>.stride)
 
@@ -48,10 +48,10 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
         return cells
     }
 
-    private static func forEachPlace(of tag: UInt32, _ body: (Int) -> Void) {
+    private static func forEachPosition(of tag: UInt32, _ body: (Int) -> Void) {
         var random = SplitMix64(seed: UInt64(tag))
         var word = random.next()
-        for _ in 0..<placesOfTag {
+        for _ in 0..<positionsPerTag {
             body(Int(truncatingIfNeeded: word) & (count - 1))
             word >>= 14
         }
@@ -59,19 +59,19 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
 
     func raise(_ tag: UInt32, to clock: UInt64) {
         let clocks = makeClocks()
-        Self.forEachPlace(of: tag) { clocks[$0].max(clock, ordering: .acquiringAndReleasing) }
+        Self.forEachPosition(of: tag) { clocks[$0].max(clock, ordering: .acquiringAndReleasing) }
     }
 
     func raise(_ removal: LegacyTagRemoval) {
-        guard Int(removal.place) < Self.count else { return }
-        makeClocks()[Int(removal.place)].max(removal.clock, ordering: .acquiringAndReleasing)
+        guard Int(removal.position) < Self.count else { return }
+        makeClocks()[Int(removal.position)].max(removal.clock, ordering: .acquiringAndReleasing)
     }
 
     /// Returns whether the tag was removed at or after `clock`, which is the clock of a value's stamp.
     func isRemoved(_ tag: UInt32, clock: UInt64) -> Bool {
         guard let clocks else { return false }
         var isRemoved = true
-        Self.forEachPlace(of: tag) { if clocks[$0].load(ordering: .acquiring) < clock { isRemoved = false } }
+        Self.forEachPosition(of: tag) { if clocks[$0].load(ordering: .acquiring) < clock { isRemoved = false } }
         return isRemoved
     }
 
@@ -79,12 +79,12 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
         guard let clocks else { return [] }
         return (0..<Self.count).compactMap { position in
             let clock = clocks[position].load(ordering: .acquiring)
-            return clock == 0 ? nil : LegacyTagRemoval(place: UInt16(position), clock: clock)
+            return clock == 0 ? nil : LegacyTagRemoval(position: UInt16(position), clock: clock)
         }
     }
 
     /// Discards all removals, because the peer's clock has moved backwards.
-    func forget() {
+    func discardAll() {
         guard let clocks else { return }
         for position in 0..<Self.count { clocks[position].store(0, ordering: .releasing) }
     }
@@ -99,7 +99,7 @@ extension ByteStore {
 
     /// Applies the legacy removals from a response to a takeover or seal request.
     package func applyLegacyTagRemovals(_ removals: [LegacyTagRemoval]) {
-        let valid = removals.filter { Int($0.place) < LegacyTagClocks.count }
+        let valid = removals.filter { Int($0.position) < LegacyTagClocks.count }
         if !valid.isEmpty { changeLegacyClocks { clocks in for removal in valid { clocks.raise(removal) } } }
     }
 

@@ -72,7 +72,7 @@ struct MissRatioEstimator: ~Copyable {
     func removed(_ hash: UInt64) { _ = models.withLockIfAvailable { $0.remove(UInt32(truncatingIfNeeded: hash)) } }
 
     /// Returns the current estimate, and sets the capacities that the models use from now on.
-    func outlook(_ room: ModelCapacities) -> MissRatioEstimate {
+    func estimate(_ room: ModelCapacities) -> MissRatioEstimate {
         models.withLock { models in
             models.room = room
             // Writes only ever lower the threshold, so restart the sample if the number of keys has fallen since.
@@ -80,7 +80,7 @@ struct MissRatioEstimator: ~Copyable {
                 models.keep(below: 0)
                 threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
             }
-            return models.outlook
+            return models.estimate
         }
     }
 }
@@ -108,7 +108,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     private var free = 0
     private var count = 0
     var room: ModelCapacities
-    private(set) var outlook = MissRatioEstimate()
+    private(set) var estimate = MissRatioEstimate()
 
     /// The bytes per key, including its list links and its share of the hash table.
     static let keyBytes = MemoryLayout<SampledKey>.stride + 3 * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
@@ -144,7 +144,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     private func entries(_ model: Int) -> SampledEntries { SampledEntries(keys: keys, links: links + model * (countMax + 1)) }
 
     @inline(__always)
-    private func isHeld(_ handle: UInt32, by model: Int) -> Bool { entries(model).queue(handle) != 0 }
+    private func isResident(_ handle: UInt32, in model: Int) -> Bool { entries(model).queue(handle) != 0 }
 
     // MARK: Events
 
@@ -155,10 +155,10 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         let key = keys[Int(handle)]
         if key.expires, now.isAtOrAfter(Tick(key.expiry)) { return drop(handle) }
         let weight = Double(UInt32.max) / Double(max(1, share))
-        let (half, same, double) = (isHeld(handle, by: 0), isHeld(handle, by: 1), isHeld(handle, by: 2))
+        let (half, same, double) = (isResident(handle, in: 0), isResident(handle, in: 1), isResident(handle, in: 2))
         // The counts can also decrease, because a smaller cache may contain a key that a larger one has evicted.
-        if same != half { outlook.lostByHalf += same ? weight : -weight }
-        if double != same { outlook.gainedByDouble += double ? weight : -weight }
+        if same != half { estimate.lostByHalf += same ? weight : -weight }
+        if double != same { estimate.gainedByDouble += double ? weight : -weight }
         // A model that misses the key loads it.
         if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, share, explicit: false) }
         if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, share, explicit: false) }
@@ -176,7 +176,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         keys[Int(handle)].expiry = expiry?.value ?? 0
         keys[Int(handle)].expires = expiry != nil
         for model in 0..<3 {
-            if !isHeld(handle, by: model) {
+            if !isResident(handle, in: model) {
                 insert(handle, into: model, share, explicit: explicit)
             } else if explicit || cost != costBefore {
                 policies[model].replaced(handle, costBefore: costBefore, explicit: explicit, era: 0, entries(model))
@@ -192,7 +192,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     /// Drops the keys that are no longer sampled after the threshold has been lowered.
     mutating func keep(below share: UInt32) {
         guard used > 0 else { return }
-        for handle in 1...UInt32(used) where keys[Int(handle)].hash >= share && (0..<3).contains(where: { isHeld(handle, by: $0) }) {
+        for handle in 1...UInt32(used) where keys[Int(handle)].hash >= share && (0..<3).contains(where: { isResident(handle, in: $0) }) {
             drop(handle)
         }
     }
@@ -205,7 +205,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
             let victim = policies[model].victim(incoming: cost, era: 0, entries)
             if victim == 0 { break }
             policies[model].removed(victim, entries)
-            if !(0..<3).contains(where: { isHeld(victim, by: $0) }) { forget(victim) }
+            if !(0..<3).contains(where: { isResident(victim, in: $0) }) { removeSample(victim) }
         }
         policies[model].inserted(handle, explicit: explicit, era: 0, entries)
         if policies[model].isResizeDue { policies[model].resize(SampleMemory()) }
@@ -213,7 +213,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     private mutating func drop(_ handle: UInt32) {
         for model in 0..<3 { policies[model].removed(handle, entries(model)) }
-        forget(handle)
+        removeSample(handle)
     }
 
     // MARK: Keys
@@ -242,7 +242,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     }
 
     /// Frees a key that is no longer in any model.
-    private mutating func forget(_ handle: UInt32) {
+    private mutating func removeSample(_ handle: UInt32) {
         let position = Int(handle), chain = Int(keys[position].hash) & chainMask, next = keys[position].next
         if chains[chain] == UInt16(position) {
             chains[chain] = next

@@ -51,7 +51,7 @@ extension Shard {
             if found != 0 { found = find(request.id, request.key) }  // Compaction relocates entries.
             if gained { return .progress }
         }
-        if evicted >= Self.evictionsMax { return mayWait ? .step(.again) : .none }
+        if evicted >= Self.evictionsMax { return mayWait ? .step(.retry) : .none }
         guard let victim = victim(incoming: EntryRef.headerCharge + request.layout.charge, sparing: found) else {
             return mayWait ? .step(.blocked(donor: shared.ages.pointee.next())) : .none
         }

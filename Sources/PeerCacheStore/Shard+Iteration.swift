@@ -24,7 +24,7 @@ extension Shard {
                 }
             }
         }
-        return slots.floor(bucket)
+        return slots.watermark(bucket)
     }
 
     private func visit(_ entry: EntryRef, _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void) {

@@ -38,7 +38,7 @@ extension Shard {
     mutating func dropCleared(scanMax: Int, bytesMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         while clearingHash < index.hashes.upperBound, slice.examined < scanMax, slice.bytes < bytesMax {
-            let hash = UInt32(truncatingIfNeeded: clearingHash), location = index.place(hash)
+            let hash = UInt32(truncatingIfNeeded: clearingHash), location = index.location(hash)
             clearingHash = index.end(of: location, hash)
             index.withHandles(in: location.word) { handles in
                 slice.examined += handles.count

@@ -29,7 +29,7 @@ extension Shard {
         _ request: WriteRequest, stamp: Stamp?, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool,
         mint: (Stamp) -> Stamp?
     ) -> WriteStep {
-        guard slots.isHeld(request.id.slot.index) else { return .done(.notReplica, .zero) }
+        guard slots.isStored(request.id.slot.index) else { return .done(.notReplica, .zero) }
         now = request.now
         if wheel.isBehind(request.now) { _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, scanMax: 64) }
         var found = findUncleared(request)
@@ -78,7 +78,7 @@ extension Shard {
     }
 
     private func guardStamp(_ request: WriteRequest, _ found: UInt32) -> Stamp {
-        found == 0 ? floor(request.id) : entries[found].stamp
+        found == 0 ? watermark(request.id) : entries[found].stamp
     }
 
     /// Returns the result of a write that must not be stored, or `nil` if its source version and stamp allow it to proceed.
@@ -98,7 +98,7 @@ extension Shard {
 
     private func isExpiredForAnyStamp(_ request: WriteRequest) -> Bool {
         switch request.content {
-        case .value(_, let ttl, _): ttl.map { $0 <= .zero && request.afterlife == 0 } ?? false
+        case .value(_, let ttl, _): ttl.map { $0 <= .zero && request.staleWindow == 0 } ?? false
         case .absence(let ttl): ttl <= .zero
         case .tombstone: isDead(request.expiry(.zero))
         }
@@ -107,7 +107,7 @@ extension Shard {
     /// Treats a write that cannot be stored as stored and immediately evicted. Otherwise reads would return the stale value.
     private mutating func discard(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32) -> WriteStep {
         if found != 0 { drop(found, .discarded) }
-        raiseFloor(hash: request.hash, to: stamp, of: request.id.cache.value)
+        raiseWatermark(hash: request.hash, to: stamp, of: request.id.cache.value)
         publishAge()
         return .done(.discarded, stamp)
     }
@@ -129,7 +129,7 @@ extension Shard {
             let state = entry.state
             (old, wasChain) = (entry.chunk, state.isChain)
             if state.expires { wheel.remove(handle, entries) }
-            if !request.isTombstone, let removalCause = causeIfUnreadable(entry, now: request.now.later(by: request.afterlife)) {
+            if !request.isTombstone, let removalCause = causeIfUnreadable(entry, now: request.now.later(by: request.staleWindow)) {
                 order.removalCauses.insert(request.hash, removalCause, now: request.now)
             }
             if state.isTombstone {

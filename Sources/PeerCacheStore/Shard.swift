@@ -65,25 +65,25 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// The key's entry, unless it was cleared with its cache or a tag.
-    func held(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> EntryRef? {
+    func storedEntry(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> EntryRef? {
         let handle = find(id, key)
         return handle == 0 || isCleared(entries[handle]) ? nil : entries[handle]
     }
 
     /// Returns the latest known stamp of a key that has no entry.
-    func floor(_ id: KeyID) -> Stamp {
-        max(transferWatermarks.floor(id) ?? settledWatermark(id), shared.caches.pointee.watermark(id.cache.value))
+    func watermark(_ id: KeyID) -> Stamp {
+        max(transferWatermarks.watermark(id) ?? settledWatermark(id), shared.caches.pointee.watermark(id.cache.value))
     }
 
     /// The eviction watermark that applies to a key unless its slot is being transferred.
     func settledWatermark(_ id: KeyID) -> Stamp {
-        let bucketWatermark = slots.floor(id.bucket)
+        let bucketWatermark = slots.watermark(id.bucket)
         return min(bucketWatermark, watermarks[id.cache.value] ?? bucketWatermark)
     }
 
     /// Raises all watermarks that cover a dropped entry. `hash` is the upper half of the key's hash.
-    mutating func raiseFloor(hash: UInt32, to stamp: Stamp, of cache: UInt16) {
-        slots.raiseFloor(BucketIndex(hash: UInt64(hash) << 32), to: stamp)
+    mutating func raiseWatermark(hash: UInt32, to stamp: Stamp, of cache: UInt16) {
+        slots.raiseWatermark(BucketIndex(hash: UInt64(hash) << 32), to: stamp)
         watermarks.raise(cache, to: stamp)
         transferWatermarks.raise(hash: hash, of: cache, to: stamp)
     }
@@ -99,7 +99,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         let entry = entries[handle]
         // This must match what ``guardStamp(_:_:)`` returned while the entry existed.
         let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
-        raiseFloor(hash: entry.hash, to: droppedStamp, of: entry.cache)
+        raiseWatermark(hash: entry.hash, to: droppedStamp, of: entry.cache)
         if let removalCause = cause(of: entry, reason) { order.removalCauses.insert(entry.hash, removalCause, now: now) }
         switch reason {
         case .evicted:
@@ -148,13 +148,13 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     /// Removes a slot's entries and resets its watermarks, which would otherwise reject the same entries if the slot returned to this peer.
     /// This takes O(entries in the slot and its neighbours), and holds the lock throughout, so no caller sees a half-released slot.
-    mutating func forget(_ slot: Int) {
-        forgetEntries(slot) { _ in true }
-        slots.forget(slot)
+    mutating func releaseSlot(_ slot: Int) {
+        discardEntries(slot) { _ in true }
+        slots.release(slot)
     }
 
     /// Removes the matching caches' entries from a slot without raising any watermarks.
-    mutating func forgetEntries(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
+    mutating func discardEntries(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
         var cursor: UInt32? = UInt32(slot) << 18
         while let start = cursor {
             cursor = index.withHandles(ofSlot: slot, from: start) { handles in

@@ -16,7 +16,7 @@ extension ShardIndex {
         }
         for _ in 0..<64 {  // Each iteration adds lines or uses one more bit of the hash.
             if hasRoom(hash) { return .ready }
-            let location = place(hash)
+            let location = self.location(hash)
             let room = location.word.isEmpty ? begin(location, &slab, seqLock) : grow(location, &slab, seqLock)
             if room != .ready { return room }
         }
@@ -153,7 +153,7 @@ extension ShardIndex {
 
     /// Shrinks a sparse block, or frees an empty one. It does nothing if there is no memory for the smaller block.
     func shrink(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) {
-        let location = place(hash)
+        let location = self.location(hash)
         let old = location.word
         guard !old.isEmpty else { return }
         let count = count(old)
@@ -175,7 +175,7 @@ extension ShardIndex {
     }
 
     private func removeEmptyDirectory(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) {
-        while case let location = place(hash), let owner = location.parent {
+        while case let location = self.location(hash), let owner = location.parent {
             guard (0..<location.count).allSatisfy({ RelaxedAtomics.load32(location.words + $0 * 4) == 0 }) else { return }
             let directory = IndexWord(bits: RelaxedAtomics.load32(owner))
             seqLock.write { RelaxedAtomics.store32(owner, 0) }
@@ -195,7 +195,7 @@ extension ShardIndex {
                 seqLock.write { RelaxedAtomics.store32(location.address, moved.bits) }
                 slab.free(old.item)
             }
-            let location = place(start)
+            let location = self.location(start)
             let block = location.word
             if !block.isEmpty, let moved = move(block, &slab) {
                 replace(location, by: moved, seqLock)

@@ -58,7 +58,7 @@ struct ShardIndex {
         }
     }
 
-    func place(_ hash: UInt32) -> Location {
+    func location(_ hash: UInt32) -> Location {
         let first = Int(hash &>> rootShift) &- firstRoot
         var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
         while case let word = location.word, word.isDirectory { location = inside(word, location, hash) }
@@ -223,7 +223,7 @@ struct ShardIndex {
     /// Calls `body` with a slot's entries from `hash` to the end of the block that contains it, in no particular order.
     /// - Returns: The slot's first hash after the block, or `nil` if this was the slot's last block.
     func withHandles(ofSlot slot: Int, from hash: UInt32, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void) -> UInt32? {
-        let location = place(hash), next = end(of: location, hash)
+        let location = self.location(hash), next = end(of: location, hash)
         withHandles(in: location.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)
         return Int(next >> 18) == slot ? UInt32(truncatingIfNeeded: next) : nil
     }

@@ -8,7 +8,7 @@ struct SlotTable: ~Copyable {
     let slots: Range<Int>
     /// The binary logarithm of the number of watermarks per slot, in `0...3`.
     private let watermarkBits: Int
-    private let isHeldBits: UnsafeMutablePointer<UInt64>
+    private let storedBits: UnsafeMutablePointer<UInt64>
     private let clocks: UnsafeMutablePointer<UInt64>
     private let origins: UnsafeMutablePointer<UInt32>
 
@@ -21,7 +21,7 @@ struct SlotTable: ~Copyable {
         watermarkBits = watermarksPerSlot.trailingZeroBitCount
         let watermarkCount = slots.count * watermarksPerSlot
         clocks = table.bindMemory(to: UInt64.self, capacity: watermarkCount)
-        isHeldBits = (table + watermarkCount * 8).bindMemory(to: UInt64.self, capacity: slots.count / 64)
+        storedBits = (table + watermarkCount * 8).bindMemory(to: UInt64.self, capacity: slots.count / 64)
         origins = (table + watermarkCount * 8 + slots.count / 8).bindMemory(to: UInt32.self, capacity: watermarkCount)
     }
 
@@ -30,26 +30,26 @@ struct SlotTable: ~Copyable {
     // MARK: Stored slots
 
     @inline(__always)
-    func isHeld(_ slot: Int) -> Bool {
+    func isStored(_ slot: Int) -> Bool {
         let local = slot - slots.lowerBound
-        return local >= 0 && local < slots.count && isHeldBits[local >> 6] >> UInt64(local & 63) & 1 == 1
+        return local >= 0 && local < slots.count && storedBits[local >> 6] >> UInt64(local & 63) & 1 == 1
     }
 
     mutating func adopt(_ slot: Int) {
-        guard slots.contains(slot), !isHeld(slot) else { return }
+        guard slots.contains(slot), !isStored(slot) else { return }
         let word = (slot - slots.lowerBound) >> 6
-        isHeldBits[word] = isHeldBits[word] | 1 << UInt64(slot & 63)  // Swift 6.3.1 fails on `|=` under Thread Sanitizer.
+        storedBits[word] = storedBits[word] | 1 << UInt64(slot & 63)  // Swift 6.3.1 fails on `|=` under Thread Sanitizer.
     }
 
     mutating func adoptAll() {
-        for word in 0..<slots.count / 64 { isHeldBits[word] = .max }
+        for word in 0..<slots.count / 64 { storedBits[word] = .max }
     }
 
     /// Releases a slot and resets its watermarks. The caller must already have removed its entries.
-    mutating func forget(_ slot: Int) {
-        guard isHeld(slot) else { return }
+    mutating func release(_ slot: Int) {
+        guard isStored(slot) else { return }
         let word = (slot - slots.lowerBound) >> 6
-        isHeldBits[word] = isHeldBits[word] & ~(1 << UInt64(slot & 63))
+        storedBits[word] = storedBits[word] & ~(1 << UInt64(slot & 63))
         let first = (slot - slots.lowerBound) << watermarkBits
         for position in first..<first + (1 << watermarkBits) {
             clocks[position] = 0
@@ -58,24 +58,24 @@ struct SlotTable: ~Copyable {
     }
 
     /// The number of stored slots.
-    var heldCount: Int { (0..<slots.count / 64).reduce(0) { $0 + isHeldBits[$1].nonzeroBitCount } }
+    var storedCount: Int { (0..<slots.count / 64).reduce(0) { $0 + storedBits[$1].nonzeroBitCount } }
 
     // MARK: Watermarks
 
     private func watermarkPosition(_ bucket: BucketIndex) -> Int? {
-        guard bucket.index >= 0, isHeld(bucket.slot) else { return nil }
+        guard bucket.index >= 0, isStored(bucket.slot) else { return nil }
         return (bucket.index >> (3 - watermarkBits)) - (slots.lowerBound << watermarkBits)
     }
 
     /// Returns a bucket's watermark, or ``Stamp/zero`` if its slot is not stored.
-    func floor(_ bucket: BucketIndex) -> Stamp {
+    func watermark(_ bucket: BucketIndex) -> Stamp {
         guard let position = watermarkPosition(bucket) else { return .zero }
         return Stamp(clock: clocks[position], origin: origins[position])
     }
 
     /// Returns whether all watermarks of a slot are zero.
     func hasNoWatermark(_ slot: Int) -> Bool {
-        guard isHeld(slot) else { return true }
+        guard isStored(slot) else { return true }
         var position = (slot - slots.lowerBound) << watermarkBits
         let end = position + (1 << watermarkBits)
         // This is called for every slot in a row, so a closure would take seconds in a debug build.
@@ -84,7 +84,7 @@ struct SlotTable: ~Copyable {
     }
 
     /// Raises a bucket's watermark. It has no effect if the watermark is already as high, or if the slot is not stored.
-    mutating func raiseFloor(_ bucket: BucketIndex, to stamp: Stamp) {
+    mutating func raiseWatermark(_ bucket: BucketIndex, to stamp: Stamp) {
         guard let position = watermarkPosition(bucket), stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
         clocks[position] = stamp.clock
         origins[position] = stamp.origin

@@ -21,9 +21,9 @@ extension ByteStore {
         shared.caches.pointee.cell(cache.value)?.pointee.isVersioned.store(true, ordering: .relaxed)
     }
 
-    /// Like ``held(_:_:)``, but also reads the entry's source version.
+    /// Like ``storedEntry(_:_:)``, but also reads the entry's source version.
     package func entryInfoWithVersion(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
-        withShard(of: id, key) { shard, key in shard.held(id, key).map { shard.infoWithVersion($0) } }
+        withShard(of: id, key) { shard, key in shard.storedEntry(id, key).map { shard.infoWithVersion($0) } }
     }
 
     /// Returns the source version of content that another peer sent, or 0 if the cache is not versioned.
@@ -33,7 +33,7 @@ extension ByteStore {
 
     /// Returns whether another replica's entry would replace the local one. Returns `false` if the store does not hold the slot.
     package func wouldAccept(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64) -> Bool {
-        guard isHeld(id.slot) else { return false }
+        guard isStored(id.slot) else { return false }
         guard let stored = entryInfoWithVersion(id, key) else { return latestKnownStamp(id, key) < stamp }
         return version != stored.sourceVersion ? version > stored.sourceVersion : stamp > stored.stamp
     }
@@ -70,11 +70,11 @@ extension Shard {
         else { return nil }
         let (stored, storedStamp) = (sourceVersion(entries[found]), entries[found].stamp)
         if new < stored {
-            if stamp > storedStamp, !isMinted { raiseFloor(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
+            if stamp > storedStamp, !isMinted { raiseWatermark(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
             return .older
         }
         guard new > stored, stamp <= storedStamp, stamp > shared.caches.pointee.watermark(request.id.cache.value) else { return nil }
-        raiseFloor(hash: request.hash, to: storedStamp.successor, of: request.id.cache.value)
+        raiseWatermark(hash: request.hash, to: storedStamp.successor, of: request.id.cache.value)
         return .newer
     }
 }

@@ -12,12 +12,12 @@ struct StoreShared {
     let sample: UnsafeMutablePointer<MissRatioEstimator>
 
     init(limit: Int, shards: Int, policy: PolicyKind, arena: consuming Arena) {
-        self.arena = .allocate(holding: arena)
-        budget = .allocate(holding: ByteBudget(limit: limit))
-        caches = .allocate(holding: CacheTable(shards: shards))
-        ages = .allocate(holding: ShardAges(shards: shards))
-        tags = .allocate(holding: TagRemovalLog())
-        sample = .allocate(holding: MissRatioEstimator(limit: limit, policy: policy))
+        self.arena = .allocate(initializedTo: arena)
+        budget = .allocate(initializedTo: ByteBudget(limit: limit))
+        caches = .allocate(initializedTo: CacheTable(shards: shards))
+        ages = .allocate(initializedTo: ShardAges(shards: shards))
+        tags = .allocate(initializedTo: TagRemovalLog())
+        sample = .allocate(initializedTo: MissRatioEstimator(limit: limit, policy: policy))
     }
 
     func deallocate() {
@@ -31,7 +31,7 @@ struct StoreShared {
 }
 
 extension UnsafeMutablePointer where Pointee: ~Copyable {
-    fileprivate static func allocate(holding value: consuming Pointee) -> Self {
+    fileprivate static func allocate(initializedTo value: consuming Pointee) -> Self {
         let pointer = allocate(capacity: 1)
         pointer.initialize(to: value)
         return pointer

@@ -118,7 +118,7 @@ package struct StoreStatistics: Hashable, Sendable {
     /// The number of values, without tombstones.
     package var entries = 0
     package var tombstones = 0
-    package var slotsHeld = 0
+    package var storedSlots = 0
     package var evictions = 0
     /// The number of entries that were dropped because they expired, including tombstones.
     package var expiries = 0

@@ -164,9 +164,9 @@ package final class TagRemovalLog: Sendable {
     func legacyClocksChanged() { state.withLock { publish(&$0) } }
 
     /// Discards all removals, because the peer's clock has moved backwards and they would apply to new writes. The memory stays reserved.
-    func forget() {
+    func discardAll() {
         maintenance.withLock { _ in
-            legacy.forget()
+            legacy.discardAll()
             state.withLock { state in
                 state.current = TagRemovalTable(slotCount: state.current.slotCount)
                 state.previous = TagRemovalTable(slotCount: state.previous.slotCount)

@@ -33,7 +33,7 @@ package struct TimerWheel {
     private var target: UInt32
     private var level = 0
     private var unvisited: UInt64 = 0
-    private var isPassing = false
+    private var isScanning = false
     package private(set) var count = 0
 
     /// - Parameter table: Points to ``tableBytes`` zeroed bytes that outlive the wheel.
@@ -96,14 +96,14 @@ package struct TimerWheel {
     /// the current time, even if that is backwards.
     @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
-        count == 0 ? now.value != current : isPassing || Int32(bitPattern: now.value &- current) > 0
+        count == 0 ? now.value != current : isScanning || Int32(bitPattern: now.value &- current) > 0
     }
 
     /// Removes and returns the next entry that is due at `now`. If `now` has moved backwards, the wheel keeps its own time.
     /// - Parameter scansLeft: The number of entries that may still be examined. It is decremented for each one.
     package mutating func next(now: Tick, scansLeft: inout Int, _ entries: EntryMemory) -> PollResult {
         guard count > 0 else {
-            (current, target, isPassing) = (now.value, now.value, false)
+            (current, target, isScanning) = (now.value, now.value, false)
             return .nothing
         }
         while true {
@@ -117,12 +117,12 @@ package struct TimerWheel {
                 place(handle, expiry, entries)
                 count += 1
             }
-            if isPassing {
+            if isScanning {
                 advance(entries)
             } else {
                 guard Int32(bitPattern: now.value &- current) > 0 else { return .nothing }
                 target = now.value
-                isPassing = true
+                isScanning = true
                 startLevel(0)
             }
         }
@@ -144,7 +144,7 @@ package struct TimerWheel {
             startLevel(level + 1)
         } else {
             current = target
-            isPassing = false
+            isScanning = false
         }
     }
 

@@ -8,16 +8,16 @@ struct TransferWatermarks: Sendable {
     private struct Transfer {
         let cache: UInt16
         /// The watermark of each bucket. The array is empty while all of them are zero.
-        var floors: [Stamp] = []
+        var stamps: [Stamp] = []
         /// The keys that were dropped during the transfer, by the upper half of their hash.
         var dropped: [(hash: UInt32, stamp: Stamp)] = []
 
-        func floor(_ bucket: BucketIndex) -> Stamp { floors.isEmpty ? .zero : floors[bucket.index % BucketIndex.perSlot] }
+        func watermark(_ bucket: BucketIndex) -> Stamp { stamps.isEmpty ? .zero : stamps[bucket.index % BucketIndex.perSlot] }
 
         mutating func raise(_ bucket: BucketIndex, to stamp: Stamp) {
-            guard stamp > floor(bucket) else { return }
-            if floors.isEmpty { floors = [Stamp](repeating: .zero, count: BucketIndex.perSlot) }
-            floors[bucket.index % BucketIndex.perSlot] = stamp
+            guard stamp > watermark(bucket) else { return }
+            if stamps.isEmpty { stamps = [Stamp](repeating: .zero, count: BucketIndex.perSlot) }
+            stamps[bucket.index % BucketIndex.perSlot] = stamp
         }
     }
 
@@ -40,17 +40,17 @@ struct TransferWatermarks: Sendable {
 
     /// Returns the watermark of a key, or `nil` if its cache is not being transferred into the slot.
     @inline(__always)
-    func floor(_ id: KeyID) -> Stamp? { slots.isEmpty ? nil : watermarkDuringTransfer(id) }
+    func watermark(_ id: KeyID) -> Stamp? { slots.isEmpty ? nil : watermarkDuringTransfer(id) }
 
     private func watermarkDuringTransfer(_ id: KeyID) -> Stamp? {
         guard let transfer = slots[id.slot.index]?.first(where: { $0.cache == id.cache.value }) else { return nil }
-        return transfer.dropped.reduce(transfer.floor(id.bucket)) { $1.hash == id.hash >> 32 ? max($0, $1.stamp) : $0 }
+        return transfer.dropped.reduce(transfer.watermark(id.bucket)) { $1.hash == id.hash >> 32 ? max($0, $1.stamp) : $0 }
     }
 
     /// Calls `body` with each cache's watermark for the whole bucket.
     func visit(_ bucket: BucketIndex, _ body: (_ cache: UInt16, _ stamp: Stamp) -> Void) {
         for transfer in slots[bucket.slot] ?? [] {
-            let stamp = transfer.dropped.reduce(transfer.floor(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
+            let stamp = transfer.dropped.reduce(transfer.watermark(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
             body(transfer.cache, stamp)
         }
     }

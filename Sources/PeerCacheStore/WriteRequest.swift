@@ -16,7 +16,7 @@ struct WriteRequest {
     var tags = UnsafeRawBufferPointer(start: nil, count: 0)
     var now: Tick
     /// The cache's stale window in ticks.
-    var afterlife: UInt32 = 0
+    var staleWindow: UInt32 = 0
 
     static let keyBytesMax = 1024
 
@@ -53,7 +53,7 @@ struct WriteRequest {
     func expiry(_ stamp: Stamp) -> Expiry {
         switch content {
         case .value(_, nil, _): .never
-        case .value(_, let ttl?, _): Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: afterlife, now: now).map { .until($0) } ?? .expired
+        case .value(_, let ttl?, _): Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: staleWindow, now: now).map { .until($0) } ?? .expired
         case .absence(let ttl): Lifetime.expiry(of: stamp, ttl: ttl, now: now).map { .until($0) } ?? .expired
         case .tombstone(_, let keep): now.isAtOrAfter(keep) ? .expired : .until(keep)
         }
@@ -75,7 +75,7 @@ struct PendingWrite: Sendable {
 enum WriteStep: Sendable {
     case done(WriteResult, Stamp)
     /// The shard has evicted as much as it may without releasing its lock. The caller must retry.
-    case again
+    case retry
     /// Another shard must free a page, starting with `donor`. Nothing was minted or stored, but this shard may have evicted entries.
     case blocked(donor: Int)
 }

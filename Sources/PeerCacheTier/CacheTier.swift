@@ -15,8 +15,8 @@ package final class CacheTier: BackingStore {
 
     package func observes(_: KeyOwner.Write, in _: UntypedCache) -> Bool { true }
 
-    package func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
-        tier.state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isBegun: true) }
+    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+        tier.state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isInProgress: true) }
     }
 
     package func stored(_ key: OwnedKey) { tier.state.withLock { $0.outbox.stored(key) } }

@@ -89,15 +89,15 @@ package final class Tier: Plugin {
             let id: UInt64? = state.withLock { state in
                 guard state.link.isUp, !state.isStopped else { return nil }
                 state.lastCall += 1
-                state.calls[state.lastCall] = Call(end: ClusterClock.monotonicNanoseconds + timeLimit, fail: { waiter.give(nil) })
+                state.calls[state.lastCall] = Call(end: ClusterClock.monotonicNanoseconds + timeLimit, fail: { waiter.resume(nil) })
                 return state.lastCall
             }
-            guard let id else { return waiter.give(nil) }
+            guard let id else { return waiter.resume(nil) }
             let task = tasks.start { [self] in
                 do {
                     let output = try await body(store)
                     state.withLock { _ = $0.calls.removeValue(forKey: id) }
-                    waiter.give(output)
+                    waiter.resume(output)
                 } catch {
                     // Ignore the error if an earlier failure has already aborted this call.
                     failed("\(error)") { $0.calls[id] != nil }
@@ -105,7 +105,7 @@ package final class Tier: Plugin {
             }
             guard let task else {
                 state.withLock { _ = $0.calls.removeValue(forKey: id) }
-                return waiter.give(nil)
+                return waiter.resume(nil)
             }
             state.withLock { $0.calls[id]?.task = task }
         }
@@ -117,7 +117,7 @@ package final class Tier: Plugin {
 
         init(_ waiter: CheckedContinuation<Output?, Never>) { self.waiter = Lock(waiter) }
 
-        func give(_ output: Output?) { waiter.withLock { $0.take() }?.resume(returning: output) }
+        func resume(_ output: Output?) { waiter.withLock { $0.take() }?.resume(returning: output) }
     }
 
     // MARK: The connection

@@ -15,7 +15,7 @@ struct TierLink: Sendable {
 
     static let minBackoff: Int64 = 100_000_000, maxBackoff: Int64 = 2_000_000_000
     /// The backoff is reset once the store has been up for this long.
-    private static let recovery: Int64 = 5_000_000_000
+    private static let backoffResetDelay: Int64 = 5_000_000_000
 
     var isUp: Bool { if case .up = phase { true } else { false } }
 
@@ -45,7 +45,7 @@ struct TierLink: Sendable {
     mutating func failed(at now: Int64, jitter: Double) {
         if case .up(let since) = phase {
             lastOutage = (outage(at: now) ?? now, nil)
-            if now - since >= Self.recovery { failures = 0 }
+            if now - since >= Self.backoffResetDelay { failures = 0 }
         }
         let backoff = min(Self.maxBackoff, Self.minBackoff << Int64(min(failures, 10)))
         failures += 1

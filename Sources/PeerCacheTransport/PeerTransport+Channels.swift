@@ -188,7 +188,7 @@ extension PeerTransport {
     func mayAgree(with host: String) -> Bool { admission.allowsKeyAgreement(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds) }
 
     /// Records that the listener is answering this hello, so that a dial that reached this process itself can be detected.
-    func answering(_ hello: [UInt8]) {
+    func recordHello(_ hello: [UInt8]) {
         state.withLock { state in
             guard let own = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
             state.hellos[own.key]?.wasReceivedLocally = true
@@ -242,7 +242,7 @@ extension PeerTransport {
     func clockSkewed(_ address: PeerAddress) { membership?.handle(.clockSkew(address)) }
 
     /// Compares the peer's clock with the local one, and requests a restart if this peer has to adopt the other's time.
-    func meet(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
+    func compareClock(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
         let result = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
         if result == .mustRestart { timeLossesContinuation.yield() }
         return result

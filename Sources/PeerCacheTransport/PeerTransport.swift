@@ -103,7 +103,7 @@ package final class PeerTransport: Sendable {
     package var healthScore: Int { membership?.healthScore ?? 0 }
 
     /// The reason why this peer should not yet assume that it is alone, or `nil` if it knows other members or may assume so.
-    package var solitude: BootstrapStatus? { configuration.discovery == nil ? nil : membership?.solitude }
+    package var bootstrapStatus: BootstrapStatus? { configuration.discovery == nil ? nil : membership?.bootstrapStatus }
 
     /// Whether this peer may not have found its cluster yet.
     package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }

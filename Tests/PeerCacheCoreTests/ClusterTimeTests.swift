@@ -15,7 +15,7 @@ import PeerCacheTestTraits
         /// The member count, including this peer.
         var members: Int
         var wall = ClusterTimeTests.wall
-        var startsOver = 0
+        var restarts = 0
 
         /// - Parameter ahead: The error of the peer's wall clock at startup, in milliseconds.
         init(_ number: UInt64, ahead: Int64 = 0, members: Int = 1, hasJustStarted: Bool = false) {
@@ -28,14 +28,14 @@ import PeerCacheTestTraits
         func milliseconds(at now: Int64) -> Int64 { Int64(time.reading(at: now) >> 16) - Int64(ClusterTimeTests.wall) - now / 1_000_000 }
 
         /// Processes another peer's hello, and moves this peer's time backwards if that is required.
-        mutating func meet(_ other: Peer, at now: Int64) -> ClusterTime.HandshakeResult {
+        mutating func handshake(_ other: Peer, at now: Int64) -> ClusterTime.HandshakeResult {
             let wall = wall + UInt64(now / 1_000_000)
             let result = time.handleHello(
                 other.id, other.time.reading(at: now), weight: other.time.weight(members: other.members, at: now), members: members,
                 at: now,
                 wall: { wall })
             if result == .mustRestart {
-                startsOver += 1
+                restarts += 1
                 expect(time.restart(at: now), true)
             }
             return result
@@ -43,9 +43,9 @@ import PeerCacheTestTraits
     }
 
     /// Exchanges two hellos that were sent at the same moment.
-    private static func meet(_ one: inout Peer, _ other: inout Peer, at now: Int64) -> [ClusterTime.HandshakeResult] {
+    private static func handshake(_ one: inout Peer, _ other: inout Peer, at now: Int64) -> [ClusterTime.HandshakeResult] {
         let before = one
-        return [one.meet(other, at: now), other.meet(before, at: now)]
+        return [one.handshake(other, at: now), other.handshake(before, at: now)]
     }
 
     @Test func timeAdvancesWithMonotonicClock() {
@@ -61,7 +61,7 @@ import PeerCacheTestTraits
         for ahead in [-86_400_000, -11_000, 11_000, 86_400_000] as [Int64] {
             for members in [1, 5] {
                 var running = Peer(1, members: members), newcomer = Peer(2, ahead: ahead, hasJustStarted: true)
-                let results = Self.meet(&running, &newcomer, at: Self.second)
+                let results = Self.handshake(&running, &newcomer, at: Self.second)
                 #expect(results == (ahead > 0 ? [.rejected, .mustRestart] : [.accepted, .accepted]))
                 #expect([running, newcomer].map { $0.milliseconds(at: Self.second) } == [0, 0], "\(ahead) ms ahead")
             }
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
 
     @Test func newcomerThatIsBehindAdoptsTimeOfOtherNewcomer() {
         var one = Peer(1, hasJustStarted: true), other = Peer(2, ahead: 60_000, hasJustStarted: true)
-        #expect(Self.meet(&one, &other, at: 0) == [.accepted, .accepted])
+        #expect(Self.handshake(&one, &other, at: 0) == [.accepted, .accepted])
         #expect([one, other].map { $0.milliseconds(at: 0) } == [60_000, 60_000])
     }
 
@@ -82,10 +82,10 @@ import PeerCacheTestTraits
             for round in 0...12 {
                 if round == 5 { paused.members = 1 }
                 if round == 8 { paused.wall = Self.wall } else if round == 0 { paused.wall -= 600_000 }
-                for index in others.indices { _ = Self.meet(&others[index], &paused, at: Int64(round) * 5 * Self.second) }
+                for index in others.indices { _ = Self.handshake(&others[index], &paused, at: Int64(round) * 5 * Self.second) }
             }
-            for other in others { #expect(other.startsOver == 0 && other.milliseconds(at: 60 * Self.second) == 0, "\(left) others") }
-            #expect(paused.startsOver == 0 && paused.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
+            for other in others { #expect(other.restarts == 0 && other.milliseconds(at: 60 * Self.second) == 0, "\(left) others") }
+            #expect(paused.restarts == 0 && paused.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
         }
     }
 
@@ -101,13 +101,13 @@ import PeerCacheTestTraits
                 let step = shift()
                 for index in cluster.indices { cluster[index].wall = UInt64(Int64(Self.wall) + step) }
                 wrong.wall = UInt64(Int64(Self.wall) + shift())
-                for index in cluster.indices { _ = Self.meet(&cluster[index], &wrong, at: Int64(round) * 5 * Self.second) }
+                for index in cluster.indices { _ = Self.handshake(&cluster[index], &wrong, at: Int64(round) * 5 * Self.second) }
             }
             let now = 100 * Self.second
             for peer in cluster {
-                #expect(peer.startsOver == 0 && abs(peer.milliseconds(at: now)) <= 10_000, "replay: PEERCACHE_SEED=\(seed)")
+                #expect(peer.restarts == 0 && abs(peer.milliseconds(at: now)) <= 10_000, "replay: PEERCACHE_SEED=\(seed)")
             }
-            #expect(abs(wrong.milliseconds(at: now)) <= 10_000 && wrong.startsOver <= 1, "replay: PEERCACHE_SEED=\(seed)")
+            #expect(abs(wrong.milliseconds(at: now)) <= 10_000 && wrong.restarts <= 1, "replay: PEERCACHE_SEED=\(seed)")
         }
     }
 
@@ -115,11 +115,11 @@ import PeerCacheTestTraits
         for ahead in [-60_000, 60_000] as [Int64] {
             var right = Peer(1), wrong = Peer(2, ahead: ahead)
             wrong.wall = UInt64(Int64(Self.wall) + ahead)
-            for round in 0...10 { #expect(Self.meet(&right, &wrong, at: Int64(round) * 5 * Self.second) == [.rejected, .rejected]) }
+            for round in 0...10 { #expect(Self.handshake(&right, &wrong, at: Int64(round) * 5 * Self.second) == [.rejected, .rejected]) }
             wrong.wall = Self.wall
-            _ = Self.meet(&right, &wrong, at: 55 * Self.second)
+            _ = Self.handshake(&right, &wrong, at: 55 * Self.second)
             #expect([right, wrong].map { $0.milliseconds(at: 55 * Self.second) } == [0, 0])
-            #expect([right, wrong].map(\.startsOver) == [0, ahead > 0 ? 1 : 0])
+            #expect([right, wrong].map(\.restarts) == [0, ahead > 0 ? 1 : 0])
         }
     }
 

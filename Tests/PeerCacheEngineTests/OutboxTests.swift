@@ -30,8 +30,8 @@ import PeerCacheTestTraits
     /// Until a write is stored, the store still has the old value, which would be sent instead.
     @Test func writeIsSentOnlyAfterItIsStored() {
         var outbox = Outbox(bytesMax: 10_000)
-        outbox.enqueue(key(1), hash: 1, stamp(1), isBegun: true)
-        outbox.enqueue(key(1), hash: 1, stamp(2), isBegun: true)
+        outbox.enqueue(key(1), hash: 1, stamp(1), isInProgress: true)
+        outbox.enqueue(key(1), hash: 1, stamp(2), isInProgress: true)
         let none = outbox.nextBatch()
         outbox.stored(key(1))
         let stillNone = outbox.nextBatch()
@@ -40,7 +40,7 @@ import PeerCacheTestTraits
         let batch = outbox.nextBatch()
         #expect(batch.changes.map(\.stamp) == [stamp(2)])
         // A write that begins while a batch is in flight goes into a later batch.
-        outbox.enqueue(key(1), hash: 1, stamp(3), isBegun: true)
+        outbox.enqueue(key(1), hash: 1, stamp(3), isInProgress: true)
         _ = outbox.acknowledge(batch)
         let early = outbox.nextBatch()
         outbox.stored(key(1))

@@ -159,8 +159,8 @@ import PeerCacheTestTraits
             defer { run.cancel() }
             try await eventually("the caller knows the new peer") { caller.snapshot().memberCount == 1 }
             for isStopping in [false, true] {
-                if isStopping { newcomer.cluster.life.stop(newcomer.transport) }  // The peer stops before it has found another peer.
-                for request in [Request.get(loadedBy: .owner), .write(begun: .zero, fence: .zero, keepsNear: false)] {
+                if isStopping { newcomer.cluster.lifecycle.stop(newcomer.transport) }  // The peer stops before it has found another peer.
+                for request in [Request.get(loadedBy: .owner), .write(start: .zero, fence: .zero, usesNear: false)] {
                     let message = cache.untyped.message(request, key: 1.keyBytes)
                     let response = await caller.cluster.call(newcomer.cluster.me, message, timeout: RequestTimeout(.seconds(10)))
                     #expect(response.status == .notOwner, "stopping: \(isStopping)")

@@ -10,7 +10,7 @@ import PeerCacheTestTraits
 
 /// Tests which responses may be cached, for which clients and for how long.
 @Suite(.realTime) struct CachePolicyTests {
-    private func terms(
+    private func parsePolicy(
         _ control: String?, status: HTTPResponse.Status = .ok, _ more: HTTPFields = [:], request: HTTPFields = [:], ttl: Duration? = nil
     ) throws -> CachePolicy? {
         var fields = more
@@ -32,40 +32,40 @@ import PeerCacheTestTraits
         ("public", nil), ("", nil), (",,=,;", nil),
     ])
     func freshnessLifetimeFollowsCacheControl(control: String, seconds: UInt64?) throws {
-        #expect(try terms(control)?.freshMilliseconds == seconds.map { $0 * 1000 })
+        #expect(try parsePolicy(control)?.freshMilliseconds == seconds.map { $0 * 1000 })
     }
 
     @Test(arguments: [#"ext="a, public, b""#, #"ext="a\\", b="c, public, d""#, #"ext="a\", public, b""#, #"ext="a, no-store, b""#])
     func directivesInsideQuotedStringsAreIgnored(extensions: String) throws {
-        #expect(try terms("\(extensions), max-age=9")?.audience == .withoutAuthorization)
+        #expect(try parsePolicy("\(extensions), max-age=9")?.audience == .withoutAuthorization)
     }
 
     @Test func unterminatedQuotedStringPreventsCaching() throws {
-        #expect(try terms(#"max-age=9, ext="a, private"#) == nil)
+        #expect(try parsePolicy(#"max-age=9, ext="a, private"#) == nil)
     }
 
     @Test func defaultTTLAppliesOnlyToCacheableResponses() throws {
-        #expect(try terms(nil) == nil)
-        #expect(try terms(nil, ttl: .milliseconds(1_500))?.freshMilliseconds == 1_500)
-        #expect(try terms("public", ttl: .seconds(9))?.audience == .everyone)
-        #expect(try terms("no-cache", ttl: .seconds(9)) == nil)
-        #expect(try terms(nil, [.expires: "0"], ttl: .seconds(9)) == nil)
-        #expect(try terms(nil, status: .found, ttl: .seconds(9)) == nil)
-        #expect(try terms("max-age=9", status: .found) != nil)
+        #expect(try parsePolicy(nil) == nil)
+        #expect(try parsePolicy(nil, ttl: .milliseconds(1_500))?.freshMilliseconds == 1_500)
+        #expect(try parsePolicy("public", ttl: .seconds(9))?.audience == .everyone)
+        #expect(try parsePolicy("no-cache", ttl: .seconds(9)) == nil)
+        #expect(try parsePolicy(nil, [.expires: "0"], ttl: .seconds(9)) == nil)
+        #expect(try parsePolicy(nil, status: .found, ttl: .seconds(9)) == nil)
+        #expect(try parsePolicy("max-age=9", status: .found) != nil)
         for status in [HTTPResponse.Status.internalServerError, .partialContent, .notModified, .unauthorized] {
-            #expect(try terms("public, max-age=9", status: status) == nil)
+            #expect(try parsePolicy("public, max-age=9", status: status) == nil)
         }
         for more: HTTPFields in [[.setCookie: "a=b"], [.vary: "accept, *"], [.contentType: "text/event-stream; charset=utf-8"]] {
-            #expect(try terms("public, max-age=9", more) == nil)
+            #expect(try parsePolicy("public, max-age=9", more) == nil)
         }
     }
 
     @Test func audienceDependsOnCookiesAndAuthorization() throws {
         let cookie: HTTPFields = [.cookie: "a=b"], credentials: HTTPFields = [.authorization: "Bearer x"]
-        #expect(try terms(nil, request: cookie, ttl: .seconds(9)) == nil)
-        #expect(try terms("max-age=9", request: cookie)?.audience == .withoutAuthorization)
-        #expect(try terms("max-age=9", request: credentials) == nil)
-        #expect(try terms("public, max-age=9", request: credentials)?.audience == .everyone)
+        #expect(try parsePolicy(nil, request: cookie, ttl: .seconds(9)) == nil)
+        #expect(try parsePolicy("max-age=9", request: cookie)?.audience == .withoutAuthorization)
+        #expect(try parsePolicy("max-age=9", request: credentials) == nil)
+        #expect(try parsePolicy("public, max-age=9", request: credentials)?.audience == .everyone)
     }
 
     @Test(arguments: [
@@ -73,7 +73,7 @@ import PeerCacheTestTraits
         ("max-age=1, must-revalidate, stale-if-error=5", 0, 0), ("s-maxage=1", 0, 0), ("max-age=1, stale-while-revalidate=0", 0, 100),
     ])
     func staleWindowsFollowDirectivesUpToStaleFor(control: String, stale: UInt64, error: UInt64) throws {
-        let parsed = try #require(try terms(control))
+        let parsed = try #require(try parsePolicy(control))
         #expect(parsed.staleWhileRevalidateMilliseconds == stale * 1000 && parsed.staleIfErrorMilliseconds == error * 1000)
     }
 

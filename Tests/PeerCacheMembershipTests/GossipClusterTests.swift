@@ -96,7 +96,7 @@ import PeerCacheTestTraits
     @Test(arguments: [61, 62] as [UInt64]) func peersConvergeAfterStaleDiscoveryAtStartup(seed: UInt64) throws {
         var network = GossipNetwork(seed: seed)
         let stale = Array(Self.addresses[30..<34])
-        network.strangers = [stale[0]]
+        network.foreignAddresses = [stale[0]]
         try network.start(at: Self.addresses[0], discovery: nil)
         try network.start(at: Self.addresses[1], discovery: [])
         try network.start(at: Self.addresses[2], discovery: stale)

@@ -7,11 +7,11 @@ import PeerCacheTestTraits
 
 /// Tests precedence, refutation, purging and invalid messages. The machine under test has ID 5, and member 3 sends it updates about 7.
 @Suite(.parallel) struct GossipMergeTests {
-    private let teller = GossipBench.id(3)
+    private let sender = GossipBench.id(3)
 
-    private func heard(_ bench: GossipBench, _ members: [Member], on connection: ConnectionID) -> [GossipMachine.Effect] {
+    private func receive(_ bench: GossipBench, _ members: [Member], on connection: ConnectionID) -> [GossipMachine.Effect] {
         let claims = members.map { MemberUpdate($0, withRecord: true) }
-        return bench.handle(.message(.updates(placement: bench.machine.snapshot().digest, claims), from: teller, on: connection))
+        return bench.handle(.message(.updates(placement: bench.machine.snapshot().digest, claims), from: sender, on: connection))
     }
     private func member(_ number: UInt64, _ incarnation: UInt32, _ status: MemberStatus, _ cause: DeathCause? = nil, at bench: GossipBench)
         -> Member
@@ -46,8 +46,8 @@ import PeerCacheTestTraits
         for (known, one, received, two, result, incarnation) in cases {
             let bench = try GossipBench()
             let connection = bench.accept(GossipBench.record(3))
-            _ = self.heard(bench, [member(7, one, known, at: bench)], on: connection)
-            _ = self.heard(bench, [member(7, two, received, at: bench)], on: connection)
+            _ = self.receive(bench, [member(7, one, known, at: bench)], on: connection)
+            _ = self.receive(bench, [member(7, two, received, at: bench)], on: connection)
             let stored = try #require(bench.machine.snapshot().member(GossipBench.id(7)))
             #expect(stored.status == result && stored.record.incarnation == incarnation, "\(known) \(one), \(received) \(two)")
         }
@@ -66,8 +66,8 @@ import PeerCacheTestTraits
             if !status.isPresent { entry.since -= random.next() % 1000 }
             updates.append(entry)
         }
-        for entry in updates { _ = heard(one, [entry], on: first) }
-        for entry in updates.shuffled(using: &random) + updates { _ = heard(other, [entry], on: second) }
+        for entry in updates { _ = receive(one, [entry], on: first) }
+        for entry in updates.shuffled(using: &random) + updates { _ = receive(other, [entry], on: second) }
         let views = (one.machine.snapshot(), other.machine.snapshot())
         #expect(views.0.members == views.1.members && views.0.digest == views.1.digest, "seed \(seed)")
         #expect(views.0.members.map(\.record.id) == views.0.members.map(\.record.id).sorted())
@@ -76,12 +76,12 @@ import PeerCacheTestTraits
     @Test func deadMemberReturnsOnlyWithHigherIncarnation() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        #expect(heard(bench, [member(7, 1, .alive, at: bench)], on: connection).events == [.joined(GossipBench.record(7))])
-        #expect(heard(bench, [member(7, 1, .dead, at: bench)], on: connection).events == [.dead(GossipBench.id(7), cause: .crashed)])
+        #expect(receive(bench, [member(7, 1, .alive, at: bench)], on: connection).events == [.joined(GossipBench.record(7))])
+        #expect(receive(bench, [member(7, 1, .dead, at: bench)], on: connection).events == [.dead(GossipBench.id(7), cause: .crashed)])
         let digest = bench.machine.snapshot().digest
-        #expect(heard(bench, [member(7, 1, .alive, at: bench)], on: connection).events.isEmpty)
+        #expect(receive(bench, [member(7, 1, .alive, at: bench)], on: connection).events.isEmpty)
         let back = GossipBench.record(7, incarnation: 2)
-        #expect(heard(bench, [Member(back, status: .alive)], on: connection).events == [.returned(back)])
+        #expect(receive(bench, [Member(back, status: .alive)], on: connection).events == [.returned(back)])
         #expect(bench.machine.snapshot().digest != digest)
     }
 
@@ -89,8 +89,8 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
         let death = member(7, 1, .dead, at: bench)
-        let effects = heard(bench, [death], on: connection)
-        #expect(effects.traces == [.verdictChallenged(GossipBench.id(7), by: teller)] && effects.events.isEmpty)
+        let effects = receive(bench, [death], on: connection)
+        #expect(effects.traces == [.verdictChallenged(GossipBench.id(7), by: sender)] && effects.events.isEmpty)
         let challenge = try #require(effects.pings(7).first)
         #expect(challenge.claims.map(\.status) == [.dead] && challenge.connection == accused)
         #expect(effects.dialled == [GossipNetwork.address(7)], "the member is also challenged over a new connection")
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
     @Test func responseToChallengeCancelsDeathReport() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
-        let challenge = try #require(heard(bench, [member(7, 1, .dead, at: bench)], on: connection).pings(7).first)
+        let challenge = try #require(receive(bench, [member(7, 1, .dead, at: bench)], on: connection).pings(7).first)
         let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [])
         _ = bench.handle(.message(ack, from: GossipBench.id(7), on: accused))
         #expect(bench.advance(by: .milliseconds(900)).events.isEmpty && bench.status(7) == .alive)
@@ -114,7 +114,7 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         _ = bench.accept(GossipBench.record(7))
         _ = bench.advance(by: .milliseconds(1_001))
-        #expect(heard(bench, [member(7, 1, .dead, at: bench)], on: connection).events.last == .dead(GossipBench.id(7), cause: .crashed))
+        #expect(receive(bench, [member(7, 1, .dead, at: bench)], on: connection).events.last == .dead(GossipBench.id(7), cause: .crashed))
     }
 
     /// Peers compare digests instead of exchanging whole tables, so a `sync` never triggers a `sync` in reply.
@@ -122,7 +122,7 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let table = GossipMessage.sync([member(7, 1, .alive, at: bench)])
-        let answers = bench.handle(.message(table, from: teller, on: connection)).sent(to: 3)
+        let answers = bench.handle(.message(table, from: sender, on: connection)).sent(to: 3)
         #expect(!answers.contains { $0.isTable })
         #expect(bench.status(7) == .alive)
     }
@@ -131,32 +131,32 @@ import PeerCacheTestTraits
     @Test func deathReportInFullSyncBecomesSuspicion() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        _ = heard(bench, [member(7, 1, .alive, at: bench)], on: connection)
+        _ = receive(bench, [member(7, 1, .alive, at: bench)], on: connection)
         let table = GossipMessage.sync([member(7, 1, .dead, at: bench)])
-        #expect(bench.handle(.message(table, from: teller, on: connection)).events == [.suspected(GossipBench.id(7))])
+        #expect(bench.handle(.message(table, from: sender, on: connection)).events == [.suspected(GossipBench.id(7))])
     }
 
     /// The peer has already refuted a suspicion, but still lost its slots. Another incarnation confirms that it has seen the death report.
     @Test func lateReportOfOwnDeathIsRefutedAgain() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        #expect(heard(bench, [member(5, 1, .suspect, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 2)
-        #expect(heard(bench, [member(5, 1, .dead, at: bench)], on: connection).events == [.selfRefuted])
+        #expect(receive(bench, [member(5, 1, .suspect, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 2)
+        #expect(receive(bench, [member(5, 1, .dead, at: bench)], on: connection).events == [.selfRefuted])
         #expect(bench.machine.me.incarnation == 3)
-        #expect(heard(bench, [member(5, 1, .dead, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 3)
+        #expect(receive(bench, [member(5, 1, .dead, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 3)
     }
 
     @Test func reportOfOwnDeathIsRefuted() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        let effects = heard(bench, [member(5, 1, .dead, at: bench)], on: connection)
+        let effects = receive(bench, [member(5, 1, .dead, at: bench)], on: connection)
         #expect(bench.machine.me == GossipBench.record(5, incarnation: 2))
         #expect(effects.events == [.selfRefuted])
         let sent = effects.claims(3).filter { $0.id == GossipBench.id(5) }
         #expect(sent.contains { $0.incarnation == 2 && $0.status == .alive }, "the refutation is sent to the accuser immediately")
-        let again = heard(bench, [member(5, 1, .dead, at: bench)], on: connection)
+        let again = receive(bench, [member(5, 1, .dead, at: bench)], on: connection)
         #expect(again.events.isEmpty && bench.machine.me.incarnation == 2, "a stale accusation is ignored")
-        let suspected = heard(bench, [member(5, 2, .suspect, at: bench)], on: connection)
+        let suspected = receive(bench, [member(5, 2, .suspect, at: bench)], on: connection)
         #expect(suspected.events.isEmpty && bench.machine.me.incarnation == 3, "a suspected peer keeps its slots, so no event is emitted")
     }
 
@@ -165,7 +165,7 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         let accusation = MemberUpdate(member(5, 1, .suspect, at: bench), accuser: 3, withRecord: false)
         let ping = GossipMessage.ping(sequence: 9, placement: bench.machine.snapshot().digest, updates: [accusation])
-        let effects = bench.handle(.message(ping, from: teller, on: connection))
+        let effects = bench.handle(.message(ping, from: sender, on: connection))
         let ack = try #require(effects.acks(3).first)
         #expect(ack.sequence == 9 && ack.claims.first?.id == GossipBench.id(5) && ack.claims.first?.incarnation == 2)
     }
@@ -176,14 +176,14 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         let claim = MemberUpdate(member(7, 1, .alive, at: bench), withRecord: false)
         let message = GossipMessage.updates(placement: bench.machine.snapshot().digest, [claim])
-        #expect(bench.handle(.message(message, from: teller, on: connection)) == [.send(.fetch([claim.id]), to: teller, on: connection)])
-        _ = heard(bench, [member(7, 1, .alive, at: bench)], on: connection)
+        #expect(bench.handle(.message(message, from: sender, on: connection)) == [.send(.fetch([claim.id]), to: sender, on: connection)])
+        _ = receive(bench, [member(7, 1, .alive, at: bench)], on: connection)
         let suspected = MemberUpdate(member(7, 1, .suspect, at: bench), accuser: 3, withRecord: false)
         let update = GossipMessage.updates(placement: bench.machine.snapshot().digest, [suspected])
-        #expect(bench.handle(.message(update, from: teller, on: connection)).events == [.suspected(claim.id)])
+        #expect(bench.handle(.message(update, from: sender, on: connection)).events == [.suspected(claim.id)])
         let refuted = MemberUpdate(member(7, 2, .alive, at: bench), withRecord: false)
         let answer = GossipMessage.updates(placement: bench.machine.snapshot().digest, [refuted])
-        #expect(bench.handle(.message(answer, from: teller, on: connection)).events == [.refuted(claim.id)])
+        #expect(bench.handle(.message(answer, from: sender, on: connection)).events == [.refuted(claim.id)])
     }
 
     /// Gossip does not prove a duplicate ID, so the result is only a warning.
@@ -192,9 +192,9 @@ import PeerCacheTestTraits
             let bench = try GossipBench()
             let connection = bench.accept(GossipBench.record(3))
             let claim = [member(5, incarnation, status, at: bench)]
-            let events = heard(bench, claim, on: connection).events
+            let events = receive(bench, claim, on: connection).events
             #expect(events.contains(.duplicateSuspected) && !events.contains(.duplicateIdentity), "\(status) \(incarnation)")
-            #expect(!heard(bench, claim, on: connection).events.contains(.duplicateSuspected), "one event per 10 minutes")
+            #expect(!receive(bench, claim, on: connection).events.contains(.duplicateSuspected), "one event per 10 minutes")
         }
     }
 
@@ -205,14 +205,14 @@ import PeerCacheTestTraits
             let connection = bench.accept(GossipBench.record(3))
             var duplicate = member(5, incarnation, status, at: bench)
             (duplicate.record.address, duplicate.record.hlc) = (GossipNetwork.address(9), 77)
-            let effects = heard(bench, [duplicate], on: connection)
+            let effects = receive(bench, [duplicate], on: connection)
             #expect(
                 effects.events.contains(.duplicateSuspected) && !effects.events.contains(.duplicateIdentity), "\(status) \(incarnation)")
             #expect(effects.dialled == [GossipNetwork.address(9)])
             #expect(
                 bench.machine.me.incarnation > incarnation,
                 "the incarnation must increase, or peers would keep the record that arrived first")
-            let again = heard(bench, [duplicate], on: connection)
+            let again = receive(bench, [duplicate], on: connection)
             #expect(again.dialled.isEmpty && again.events.isEmpty, "one dial per second, one event per 10 minutes")
         }
     }
@@ -222,7 +222,7 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         let claim = MemberUpdate(member(5, 9, .alive, at: bench), withRecord: false)
         let message = GossipMessage.updates(placement: bench.machine.snapshot().digest, [claim])
-        let effects = bench.handle(.message(message, from: teller, on: connection))
+        let effects = bench.handle(.message(message, from: sender, on: connection))
         #expect(effects.sent(to: 3).contains(.fetch([GossipBench.id(5)])) && effects.dialled.isEmpty)
     }
 
@@ -246,7 +246,7 @@ import PeerCacheTestTraits
         let bench = try GossipBench(me: me)
         var existing = MemberRecord(id: PeerID(high: 78, low: 5), address: GossipNetwork.address(77))
         existing.hlc = startedAt
-        let effects = heard(bench, [Member(existing, status: .alive)], on: bench.accept(GossipBench.record(3)))
+        let effects = receive(bench, [Member(existing, status: .alive)], on: bench.accept(GossipBench.record(3)))
         #expect(effects.dialled == [existing.address] && !effects.events.contains(.duplicateIdentity))
         let dial = try #require(effects.dialIDs.first)
         let connected = bench.handle(.connection(dial, .established(existing)))
@@ -259,12 +259,13 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         let table = GossipMessage.sync([member(7, 1, .alive, at: bench)])
         #expect(bench.handle(.message(table, from: GossipBench.id(9), on: connection)).isEmpty)
-        #expect(bench.handle(.message(table, from: teller, on: connection + 1)).isEmpty)
+        #expect(bench.handle(.message(table, from: sender, on: connection + 1)).isEmpty)
         let many = GossipMessage.sync(Array(repeating: member(7, 1, .alive, at: bench), count: 4_097))
-        let effects = bench.handle(.message(many, from: teller, on: connection))
-        #expect(effects.traces == [.messageTooLarge(from: teller, members: 4_097)] && bench.status(7) == nil)
+        let effects = bench.handle(.message(many, from: sender, on: connection))
+        #expect(effects.traces == [.messageTooLarge(from: sender, members: 4_097)] && bench.status(7) == nil)
         let updates = Array(repeating: member(7, 1, .alive, at: bench), count: 4_097)
-        #expect(heard(bench, updates, on: connection).traces == [.messageTooLarge(from: teller, members: 4_097)] && bench.status(7) == nil)
+        #expect(
+            receive(bench, updates, on: connection).traces == [.messageTooLarge(from: sender, members: 4_097)] && bench.status(7) == nil)
     }
 
     @Test func tableSizeIsBounded() throws {
@@ -275,16 +276,16 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         for number: UInt64 in 10..<30 {
             bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + 1)
-            _ = heard(bench, [member(number, 1, .dead, at: bench)], on: connection)
+            _ = receive(bench, [member(number, 1, .dead, at: bench)], on: connection)
         }
         let departed = bench.machine.snapshot().members.filter { $0.status == .dead }
         #expect(departed.map(\.record.id) == (22..<30).map { GossipBench.id($0) }, "the latest 4 per present member are retained")
-        _ = heard(
+        _ = receive(
             bench, [member(10, 1, .dead, at: bench)].map { Member($0.record, status: .dead, cause: .crashed, since: bench.now.hlc - 19) },
             on: connection)
         #expect(bench.status(10) == nil, "a purged member is not added back")
-        var effects = heard(bench, (40..<55).map { member($0, 1, .alive, at: bench) }, on: connection)
-        effects += heard(bench, (55..<70).map { member($0, 1, .alive, at: bench) }, on: connection)
+        var effects = receive(bench, (40..<55).map { member($0, 1, .alive, at: bench) }, on: connection)
+        effects += receive(bench, (55..<70).map { member($0, 1, .alive, at: bench) }, on: connection)
         #expect(bench.machine.snapshot().members.count == 20)
         #expect(effects.traces.count == 12 && effects.traces.first == .tableFull(GossipBench.id(58)))
     }
@@ -295,7 +296,7 @@ import PeerCacheTestTraits
         let connections = others.map { bench.accept(GossipBench.record($0)) }
         for id in bench.advance(by: .seconds(2), answering: others).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
         _ = bench.advance(by: .seconds(20), answering: others)
-        var events = heard(bench, [7, 8, 9].map { member($0, 2, status, at: bench) }, on: connections[0]).events
+        var events = receive(bench, [7, 8, 9].map { member($0, 2, status, at: bench) }, on: connections[0]).events
         events += bench.advance(by: .seconds(2), answering: [3, 10]).events
         #expect(events.contains(.isolated) == (status == .dead || status == .suspect))
     }
@@ -316,7 +317,7 @@ import PeerCacheTestTraits
             record.address = GossipBench.record(number).address
             return record
         }
-        var events = heard(bench, former.map { Member($0, status: .alive) }, on: connections[0]).events
+        var events = receive(bench, former.map { Member($0, status: .alive) }, on: connections[0]).events
         events += bench.advance(by: .seconds(30), answering: [3, 7]).events
         for record in former { #expect(events.contains(.suspected(record.id)) && bench.status(record.id.low) != .alive, "\(events)") }
         #expect(!events.contains(.isolated))
@@ -327,12 +328,12 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let connections = [3, 7, 8].map { bench.accept(GossipBench.record($0)) }
         _ = bench.advance(by: .seconds(20), answering: [3, 7, 8])
-        var events = heard(bench, [member(7, 2, .dead, at: bench)], on: connections[0]).events
+        var events = receive(bench, [member(7, 2, .dead, at: bench)], on: connections[0]).events
         for id: UInt64 in [9, 10] { _ = bench.accept(GossipBench.record(id)) }
-        events += heard(bench, [member(8, 2, .dead, at: bench)], on: connections[0]).events
+        events += receive(bench, [member(8, 2, .dead, at: bench)], on: connections[0]).events
         events += bench.advance(by: .seconds(2), answering: [3, 9, 10]).events
         #expect(bench.status(7) == .dead && bench.status(8) == .dead && bench.status(9) == .alive)
-        events += heard(bench, [9, 10].map { member($0, 2, .leaving, at: bench) }, on: connections[0]).events
+        events += receive(bench, [9, 10].map { member($0, 2, .leaving, at: bench) }, on: connections[0]).events
         events += bench.advance(by: .seconds(2), answering: [3, 9, 10]).events
         #expect(!events.contains(.isolated) && events.contains(.leaving(GossipBench.id(10))))
     }
@@ -348,10 +349,10 @@ import PeerCacheTestTraits
         let deaths = (0..<full).map { (number: UInt64) in
             Member(GossipBench.record(10_000 + number), status: .dead, cause: .crashed, since: bench.now.hlc - number * 7 % full)
         }
-        _ = bench.handle(.message(.sync(deaths), from: teller, on: connection))
+        _ = bench.handle(.message(.sync(deaths), from: sender, on: connection))
         #expect(bench.machine.snapshot().members.count == configuration.membersMax)
         let newcomers = (0..<300).map { member(20_000 + $0, 1, .alive, at: bench) }
-        _ = bench.handle(.message(.sync(newcomers), from: teller, on: connection))
+        _ = bench.handle(.message(.sync(newcomers), from: sender, on: connection))
         let members = bench.machine.snapshot().members
         #expect(members.count == configuration.membersMax && members.count { $0.status == .alive } == 302)
         let retained = Set(deaths.sorted { $0.since < $1.since }.dropFirst(300).map(\.record.id))
@@ -362,16 +363,16 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let death = member(7, 1, .dead, at: bench)
-        _ = heard(bench, [death], on: connection)
+        _ = receive(bench, [death], on: connection)
         bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(24))
         _ = bench.advance(by: .seconds(1))
         #expect(bench.status(7) == .dead)
         bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(1))
         let effects = bench.advance(by: .seconds(1))
         #expect(bench.status(7) == nil && effects.contains { if case .event(.placementChanged) = $0 { true } else { false } })
-        #expect(heard(bench, [death], on: connection).events.isEmpty && bench.status(7) == nil)
+        #expect(receive(bench, [death], on: connection).events.isEmpty && bench.status(7) == nil)
         // A departure time in the future is clamped to the current time.
-        _ = heard(bench, [Member(death.record, status: .dead, cause: .silent, since: .max)], on: connection)
+        _ = receive(bench, [Member(death.record, status: .dead, cause: .silent, since: .max)], on: connection)
         #expect(bench.machine.snapshot().member(GossipBench.id(7))?.since == bench.now.hlc)
     }
 }

@@ -57,7 +57,7 @@ struct GossipNetwork {
     /// The addresses that refuse connections even though a process is listening.
     var refusing: [PeerAddress] = []
     /// The addresses at which another cluster responds.
-    var strangers: [PeerAddress] = []
+    var foreignAddresses: [PeerAddress] = []
     var configuration = GossipConfiguration()
 
     init(seed: UInt64) {
@@ -88,7 +88,7 @@ struct GossipNetwork {
         while let next = queue.last, next.time <= end {
             queue.removeLast()
             time = next.time
-            happen(next.what)
+            dispatch(next.what)
         }
         time = end
     }
@@ -226,7 +226,7 @@ struct GossipNetwork {
         send(.end(.resetByPeer, stream: stream, end: 1 - end), over: stream, to: 1 - end)
     }
 
-    private mutating func happen(_ occurrence: Occurrence) {
+    private mutating func dispatch(_ occurrence: Occurrence) {
         switch occurrence {
         case .input(let input, let process):
             if processes[process].isUp { handle(input, at: process) }
@@ -268,7 +268,7 @@ struct GossipNetwork {
         if let host, isCut(from, host) {
             return schedule(.input(.connection(id, .timedOut), process: from), at: dialledAt + limit)
         }
-        if strangers.contains(address) {
+        if foreignAddresses.contains(address) {
             return schedule(.input(.connection(id, .foreign(.cluster)), process: from), at: back)
         }
         guard let host, processes[host].isUp, !refusing.contains(address) else {

@@ -7,45 +7,45 @@ import PeerCacheTestTraits
 /// Runs random operations against both the store and a dictionary that never evicts. The store may miss if an eviction could explain it,
 /// but it must never return a wrong value.
 @Suite(.realTime) struct NearModelTests {
-    struct Held {
+    struct Entry {
         var value: Int, stamp: UInt64, expires: UInt64
     }
 
     /// The reference model. Like the store, it keeps one watermark for each value of the hash's top 12 bits.
     struct Model {
-        var held: [String: Held] = [:]
-        var floors: [UInt64: UInt64] = [:]
-        var cacheFloor: UInt64 = 0
+        var entries: [String: Entry] = [:]
+        var watermarks: [UInt64: UInt64] = [:]
+        var clearWatermark: UInt64 = 0
 
         func current(_ key: String, now: UInt64) -> Int? {
-            guard let entry = held[key], entry.expires > now, entry.stamp > cacheFloor else { return nil }
+            guard let entry = entries[key], entry.expires > now, entry.stamp > clearWatermark else { return nil }
             return entry.value
         }
 
         mutating func insert(_ key: String, _ value: Int, stamp: UInt64, expires: UInt64, now: UInt64) -> NearStore.Insertion {
-            guard stamp >= floors[NearFixture.hash(key) >> 52, default: 0], stamp > cacheFloor else { return .superseded }
-            if let entry = held[key], entry.stamp > stamp { return .superseded }
-            held[key] = expires > now ? Held(value: value, stamp: stamp, expires: expires) : nil
+            guard stamp >= watermarks[NearFixture.hash(key) >> 52, default: 0], stamp > clearWatermark else { return .superseded }
+            if let entry = entries[key], entry.stamp > stamp { return .superseded }
+            entries[key] = expires > now ? Entry(value: value, stamp: stamp, expires: expires) : nil
             return expires > now ? .stored : .notStored
         }
 
         mutating func invalidate(_ key: String, upTo stamp: UInt64) {
-            floors[NearFixture.hash(key) >> 52, default: 0] = max(stamp, floors[NearFixture.hash(key) >> 52, default: 0])
-            if let entry = held[key], entry.stamp < stamp { self.held[key] = nil }
+            watermarks[NearFixture.hash(key) >> 52, default: 0] = max(stamp, watermarks[NearFixture.hash(key) >> 52, default: 0])
+            if let entry = entries[key], entry.stamp < stamp { self.entries[key] = nil }
         }
     }
 
     @Test(arguments: 1...20 as ClosedRange<UInt64>)
     func matchesModelWhenEverythingFits(seed: UInt64) {
-        run(seed: seed, entriesMax: 10_000, costMax: 1 << 30, isRoomy: true)
+        run(seed: seed, entriesMax: 10_000, costMax: 1 << 30, isUnbounded: true)
     }
 
     @Test(arguments: 1...20 as ClosedRange<UInt64>)
     func hitsMatchModelAndLimitsHoldDuringEviction(seed: UInt64) {
-        run(seed: seed, entriesMax: 4 * Int(seed), costMax: 8_000 + 1_000 * Int(seed), isRoomy: false)
+        run(seed: seed, entriesMax: 4 * Int(seed), costMax: 8_000 + 1_000 * Int(seed), isUnbounded: false)
     }
 
-    private func run(seed: UInt64, entriesMax: Int, costMax: Int, isRoomy: Bool) {
+    private func run(seed: UInt64, entriesMax: Int, costMax: Int, isUnbounded: Bool) {
         let near = NearFixture(entries: entriesMax, cost: costMax, shards: 1 << (seed % 5))
         var random = SeededRandom(seed: seed), model = Model(), now: UInt64 = 0
         let count = Tracked.Count()
@@ -58,15 +58,15 @@ import PeerCacheTestTraits
             switch Int.random(in: 0..<100, using: &random) {
             case 0..<45:
                 let found = near.get(key, now: now), expected = model.current(key, now: now)
-                #expect(found == expected || (!isRoomy && found == nil), "seed \(seed) step \(step)")
+                #expect(found == expected || (!isUnbounded && found == nil), "seed \(seed) step \(step)")
             case 45..<85:
                 let expires = now + UInt64.random(in: 0...400, using: &random), bytes = Int.random(in: 0...900, using: &random)
                 let expected = model.insert(key, step, stamp: stamp, expires: expires, now: now)
                 let result = near.insert(key, step, stamp: stamp, bytes: bytes, expires: expires, now: now, count: count)
                 // The store may have evicted a newer entry that the model still has, and then it accepts this older one.
-                if isRoomy { #expect(result == expected, "seed \(seed) step \(step)") }
-                if !isRoomy, result == .stored, expected == .superseded {
-                    model.held[key] = Held(value: step, stamp: stamp, expires: expires)
+                if isUnbounded { #expect(result == expected, "seed \(seed) step \(step)") }
+                if !isUnbounded, result == .stored, expected == .superseded {
+                    model.entries[key] = Entry(value: step, stamp: stamp, expires: expires)
                 }
             case 85..<93:
                 near.invalidate(key, upTo: stamp)
@@ -74,10 +74,10 @@ import PeerCacheTestTraits
             case 93..<97: near.store.sweep(nowMilliseconds: now, entriesMax: 50)
             case 97:
                 near.store.raiseClearWatermark(1, to: Stamp(clock: now / 2, origin: 1))
-                model.cacheFloor = max(model.cacheFloor, now / 2)
+                model.clearWatermark = max(model.clearWatermark, now / 2)
             case 99 where step % 5 == 0:
                 near.store.removeAll()
-                model.held = [:]
+                model.entries = [:]
             default: break
             }
             let usage = near.store.usage

@@ -101,7 +101,7 @@ import PeerCacheTestTraits
             firstTimeout.withLock { $0 = $0 ?? request.deadlineMilliseconds }
             return true
         } _: { peer, cache, _ in
-            let lifecycle = peer.cluster.life
+            let lifecycle = peer.cluster.lifecycle
             try await eventually("the peer has started") { lifecycle.isRunning }
             lifecycle.setJoined(false)
             try await withThrowingTaskGroup(of: Void.self) { group in

@@ -27,14 +27,14 @@ import PeerCacheTestTraits
         let peer = try CachePeer(configuration: testConfiguration())
         let changes = ChangeSignal()
         let brief = PeerLifecycle(changes: changes, startTimeout: .milliseconds(10), logger: testConfiguration().logger)
-        brief.enter(.discovering(peer.transport, waitingEnds: nil))
+        brief.enter(.discovering(peer.transport, deadline: nil))
         try await brief.waitUntilStarted()
         guard case .discovering(_, let waitingEnds?) = brief.currentPhase else {
             Issue.record("\(brief.currentPhase)")
             return
         }
         let longTimeout = PeerLifecycle(changes: changes, startTimeout: .seconds(3600), logger: testConfiguration().logger)
-        longTimeout.enter(.discovering(peer.transport, waitingEnds: waitingEnds))
+        longTimeout.enter(.discovering(peer.transport, deadline: waitingEnds))
         for _ in 0..<10 { try await longTimeout.waitUntilStarted() }
     }
 
@@ -55,11 +55,11 @@ import PeerCacheTestTraits
 
     @Test func operationsResumeOnceDiscoverySucceeds() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .seconds(60) })
-        let lifecycle = peer.cluster.life
+        let lifecycle = peer.cluster.lifecycle
         #expect(lifecycle.start())
         #expect(!lifecycle.start(), "run() was already called")
         let operation = Task { try await lifecycle.waitUntilStarted() }
-        lifecycle.enter(.discovering(peer.transport, waitingEnds: nil))
+        lifecycle.enter(.discovering(peer.transport, deadline: nil))
         #expect(!lifecycle.hasJoined)
         lifecycle.setJoined(true)
         try await operation.value

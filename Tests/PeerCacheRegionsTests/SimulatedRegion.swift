@@ -211,7 +211,7 @@ struct SimulatedRegion {
                 if let batch = transfer.batch {
                     _ = peers[index].outbox.acknowledge(batch)
                     let late = max(backlog, batch.oldest.map { now - Int64($0.milliseconds) } ?? 0)
-                    if late > 2_000 { peers[index].dirtyBuckets.scheduleRepeat(batch.buckets, late: late, lag: lag, at: now) }
+                    if late > 2_000 { peers[index].dirtyBuckets.scheduleRepeat(batch.buckets, delay: late, lag: lag, at: now) }
                 } else {
                     peers[index].dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))
                 }

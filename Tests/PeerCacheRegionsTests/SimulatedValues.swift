@@ -27,7 +27,7 @@ struct SimulatedValues {
         var recent = [RecentReplicatedWrites(), RecentReplicatedWrites()]
     }
     private enum Request {
-        case drop(same: Int?), ask(seen: UInt64), bring(seen: UInt64, version: Int)
+        case drop(same: Int?), query(seen: UInt64), sendValue(seen: UInt64, version: Int)
     }
     /// A change in transit, with its sending region and peer and its destination region.
     private struct Transfer {
@@ -197,8 +197,8 @@ struct SimulatedValues {
         var content: Int?
         switch request {
         case .drop(let same): if let same, copy.version == same { return answer(copy.stamp, wasWritten) }
-        case .ask(let seen): return copy.stamp == seen ? answer(seen, wasWritten) : .stampChanged
-        case .bring(let seen, let version):
+        case .query(let seen): return copy.stamp == seen ? answer(seen, wasWritten) : .stampChanged
+        case .sendValue(let seen, let version):
             if copy.stamp != seen { return .stampChanged }
             if wasWritten { return answer(seen, true) }
             content = version
@@ -223,7 +223,7 @@ struct SimulatedValues {
             if answer == .none { return regions[transfer.region].outboxes[transfer.peer][transfer.other].requeue(batch) }
             _ = regions[transfer.region].outboxes[transfer.peer][transfer.other].acknowledge(batch)
         }
-        if case .bring = request, case .done = answer { return }
+        if case .sendValue = request, case .done = answer { return }
         events.append((now + (answer.needsDelay ? 1_000 : 0), .follows(transfer, answer == .none ? before : answer, asks: asks + 1)))
     }
 
@@ -231,9 +231,9 @@ struct SimulatedValues {
         let region = regions[transfer.region], copy = region.entries[transfer.key]
         let isStored = region.owners[transfer.key] == transfer.peer && copy.version != nil && copy.stamp == transfer.change.stamp.clock
         guard asks < 40 else { return }
-        switch answer.next(isHeld: isStored) {
-        case .sendValue(let seen): send(transfer, .bring(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
-        case .ask(let seen): send(transfer, .ask(seen: seen.clock), after: answer, asks: asks)
+        switch answer.next(hasValue: isStored) {
+        case .sendValue(let seen): send(transfer, .sendValue(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
+        case .retry(let seen): send(transfer, .query(seen: seen.clock), after: answer, asks: asks)
         case .stop: break
         }
     }

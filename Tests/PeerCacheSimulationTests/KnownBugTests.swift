@@ -45,7 +45,7 @@ import PeerCacheTestTraits
         let number = try #require(cluster.start(seat: 4, advertised: SimulatedCluster.address(0)))
         cluster.advance(by: 300 * second)
         #expect(refuted == 0 && cluster.falsePositives.isEmpty, "PEERCACHE_SEED=\(seed): \(cluster.falsePositives)")
-        #expect(conflicts > 0 && cluster.holders(of: number) == 5)
+        #expect(conflicts > 0 && cluster.viewCount(of: number) == 5)
         expectAgreement(cluster, within: 1, "one view")
     }
 

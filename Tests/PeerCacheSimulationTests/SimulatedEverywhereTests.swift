@@ -15,7 +15,7 @@ import PeerCacheTestTraits
 
     /// With these mutants, a new instance can get an older value from a peer that does not know it, or that the reloading instance does not
     /// know.
-    @Test(arguments: [SimulatedEverywhere.Mutant.answersStrangers, .confirmsToAll]) func mutantsAreDetected(
+    @Test(arguments: [SimulatedEverywhere.Mutant.answersNonMembers, .confirmsToAll]) func mutantsAreDetected(
         mutant: SimulatedEverywhere.Mutant
     ) {
         let seeds = (1...60 as ClosedRange<UInt64>).lazy.filter { seed in

@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: .split), placements: Self.placements.get())
         try simulation.run()
         #expect(simulation.problem == nil)
-        #expect(simulation.statistics.silent == 0)
+        #expect(simulation.statistics.nonVotingRuns == 0)
     }
 
     @Test func checkerRecognizesLinearizableHistories() {

@@ -44,9 +44,9 @@ extension ByteStore {
     }
 
     func drop(_ id: KeyID, _ key: [UInt8]) -> Bool { key.withUnsafeBytes { drop(id, $0.bytes) } }
-    func held(_ id: KeyID, _ key: [UInt8]) -> EntryInfo? { key.withUnsafeBytes { entryInfo(id, $0.bytes) } }
-    func heldWithVersion(_ id: KeyID, _ key: [UInt8]) -> EntryInfo? { key.withUnsafeBytes { entryInfoWithVersion(id, $0.bytes) } }
-    func guardStamp(_ id: KeyID, _ key: [UInt8]) -> Stamp { key.withUnsafeBytes { latestKnownStamp(id, $0.bytes) } }
+    func storedInfo(_ id: KeyID, _ key: [UInt8]) -> EntryInfo? { key.withUnsafeBytes { entryInfo(id, $0.bytes) } }
+    func storedInfoWithVersion(_ id: KeyID, _ key: [UInt8]) -> EntryInfo? { key.withUnsafeBytes { entryInfoWithVersion(id, $0.bytes) } }
+    func knownStamp(_ id: KeyID, _ key: [UInt8]) -> Stamp { key.withUnsafeBytes { latestKnownStamp(id, $0.bytes) } }
     func past(_ id: KeyID, _ key: [UInt8], now: Tick) -> RemovalRecord? { key.withUnsafeBytes { lastRemoval(id, $0.bytes, now: now) } }
     func tags(_ id: KeyID, _ key: [UInt8]) -> ValueTags { key.withUnsafeBytes { tags(id, $0.bytes) } }
 }

@@ -17,17 +17,17 @@ import PeerCacheTestTraits
         _ = fixture.read(keys[0])
         let third = keys[2]
         let tooSmall = fixture.store.copy(third.id, third.bytes, into: .init(start: nil, count: 0), now: Fixture.now)
-        #expect(tooSmall == fixture.held(third).map { .tooSmall($0) })
-        _ = fixture.held(keys[1])  // This does not count as a use.
+        #expect(tooSmall == fixture.storedInfo(third).map { .tooSmall($0) })
+        _ = fixture.storedInfo(keys[1])  // This does not count as a use.
         fixture.apply(keys[3], Fixture.stamp(10), bytes: 120_000)
         // From least to most recently used, the order is now 1, 4, 0, 2, 3.
         fixture.apply(keys[5], Fixture.stamp(11), bytes: 120_000)
         fixture.apply(keys[6], Fixture.stamp(12), bytes: 120_000)
-        let isStored = keys.map { fixture.held($0) != nil }
+        let isStored = keys.map { fixture.storedInfo($0) != nil }
         let sixStored = [true, false, true, true, true, true, true]
         let fiveStored = [true, false, true, true, false, true, true]
         #expect(isStored == (fixture.store.memory.evictions == 1 ? sixStored : fiveStored))
-        #expect(fixture.guardStamp(keys[1]) >= Fixture.stamp(1))
+        #expect(fixture.knownStamp(keys[1]) >= Fixture.stamp(1))
     }
 
     /// With exact LRU, a loop over more keys than fit never hits. A loop that fits hits in every round but the first.
@@ -146,8 +146,8 @@ import PeerCacheTestTraits
         #expect(fixture.store.memory.tombstones == 1000)
         #expect(!fixture.store.sweep(now: Fixture.now, bytesMax: .max))
         #expect(fixture.store.usage(of: fixture.cache).bytes <= (1 << 20) / 20)
-        #expect(fixture.held(fixture.key("0")) == nil)
-        #expect(fixture.held(fixture.key("999")) != nil)
+        #expect(fixture.storedInfo(fixture.key("0")) == nil)
+        #expect(fixture.storedInfo(fixture.key("999")) != nil)
         #expect(fixture.apply(fixture.key("0"), Fixture.stamp(0)) == .discarded, "the watermark still rejects older writes")
         #expect(fixture.store.memory.collections > 0)
     }

@@ -168,7 +168,7 @@ import PeerCacheTestTraits
         let before = subject.store.memory.entries
         for number in 0..<40_000 { _ = subject.get(number % 3000, cache) }
         var counts = [Int](repeating: 0, count: 8)
-        for number in 0..<8000 where subject.store.held(subject.key(number, cache).id, subject.key(number, cache).bytes) != nil {
+        for number in 0..<8000 where subject.store.storedInfo(subject.key(number, cache).id, subject.key(number, cache).bytes) != nil {
             counts[subject.key(number, cache).id.slot.index / (Slot.count / 8)] += 1
         }
         #expect(counts.allSatisfy { (before / 8 / 2...before / 8 * 2).contains($0) }, "\(counts) of \(before)")

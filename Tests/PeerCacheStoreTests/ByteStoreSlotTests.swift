@@ -16,7 +16,7 @@ import PeerCacheTestTraits
         let dropped = fixture.drop(keys[0])
         #expect(dropped)
         fixture.store.release(fixture.slot)
-        #expect(!fixture.store.isHeld(fixture.slot))
+        #expect(!fixture.store.isStored(fixture.slot))
         #expect(fixture.apply(keys[1], Fixture.stamp(9)) == .notReplica)
         #expect(fixture.store.memory.entries == 0)
         #expect(fixture.store.watermark(of: keys[0].id.bucket) == .zero)
@@ -50,12 +50,12 @@ import PeerCacheTestTraits
         // Entries that other caches drop during the transfer have no effect on this cache.
         #expect(fixture.apply(foreign, Fixture.stamp(200)) == .stored)
         let isForeignDropped = fixture.drop(foreign)
-        #expect(isForeignDropped && fixture.guardStamp(second) == Fixture.stamp(80))
+        #expect(isForeignDropped && fixture.knownStamp(second) == Fixture.stamp(80))
         // Restarting the transfer does not forget the entries that were dropped during it.
         store.beginTransfer(fixture.slot, [fixture.cache])
         #expect(fixture.apply(second, Fixture.stamp(79)) == .discarded)
         store.endTransfer(fixture.slot) { $0 == fixture.cache }
-        #expect(fixture.held(first) != nil && fixture.held(second) == nil)
+        #expect(fixture.storedInfo(first) != nil && fixture.storedInfo(second) == nil)
         #expect(fixture.apply(fixture.key("third"), Fixture.stamp(99)) == .discarded)
         #expect(store.checkInvariants() == nil)
     }
@@ -65,12 +65,12 @@ import PeerCacheTestTraits
         fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(100))
         fixture.store.beginTransfer(fixture.slot, [fixture.cache])
         fixture.store.release(fixture.slot) { $0 == fixture.cache }
-        #expect(fixture.guardStamp(key) == Fixture.stamp(100))
+        #expect(fixture.knownStamp(key) == Fixture.stamp(100))
         fixture.store.beginTransfer(fixture.slot, [fixture.cache])
         fixture.store.release(fixture.slot)
         fixture.store.adopt(fixture.slot)
         fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(10))
-        #expect(fixture.guardStamp(key) == Fixture.stamp(10))
+        #expect(fixture.knownStamp(key) == Fixture.stamp(10))
     }
 
     @Test func adoptIsIdempotent() throws {
@@ -78,8 +78,8 @@ import PeerCacheTestTraits
         let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(1))
         fixture.store.adopt(fixture.slot)
-        #expect(fixture.held(key) != nil)
-        #expect(fixture.store.memory.slotsHeld == 1)
+        #expect(fixture.storedInfo(key) != nil)
+        #expect(fixture.store.memory.storedSlots == 1)
     }
 
     @Test func slotIsBlankUntilItHasEntriesOrWatermarks() throws {
@@ -138,7 +138,7 @@ import PeerCacheTestTraits
         let (dead, alive) = (fixture.key("dead"), fixture.key("alive"))
         fixture.apply(alive, Fixture.stamp(-10_000))  // Write this first, because a write drops expired entries.
         fixture.apply(dead, Fixture.stamp(-10_000), ttl: .seconds(1), now: Tick(Fixture.now.value &- 150))
-        #expect(fixture.held(dead) != nil)
+        #expect(fixture.storedInfo(dead) != nil)
         #expect(fixture.contents(of: fixture.slot).map(\.key) == [alive.bytes])
         #expect(fixture.store.watermark(of: dead.id.bucket) == Fixture.stamp(-10_000))
     }
@@ -170,8 +170,8 @@ import PeerCacheTestTraits
         let (ownKey, otherKey) = (TestKey("a", hash: 1, cache: fixture.cache), TestKey("a", hash: 1, cache: other))
         fixture.apply(ownKey, Fixture.stamp(1))
         fixture.apply(otherKey, Fixture.stamp(2))
-        #expect(fixture.held(ownKey)?.stamp == Fixture.stamp(1))
-        #expect(fixture.held(otherKey)?.stamp == Fixture.stamp(2))
+        #expect(fixture.storedInfo(ownKey)?.stamp == Fixture.stamp(1))
+        #expect(fixture.storedInfo(otherKey)?.stamp == Fixture.stamp(2))
     }
 
     @Test func clearedEntriesMissImmediatelyAndAreSweptLater() throws {
@@ -185,7 +185,7 @@ import PeerCacheTestTraits
         fixture.store.raiseClearWatermark(fixture.cache, to: Fixture.stamp(3))
         #expect(fixture.store.clearWatermark(fixture.cache) == watermark)
         #expect(fixture.read(keys[1500]) == nil)
-        #expect(fixture.held(keys[0]) == nil)
+        #expect(fixture.storedInfo(keys[0]) == nil)
         #expect(fixture.read(keys[1501]) != nil)
         #expect(fixture.apply(keys[0], watermark) == .discarded)
         #expect(fixture.apply(keys[0], Stamp(clock: watermark.clock, origin: 2)) == .stored)

@@ -18,13 +18,13 @@ import PeerCacheTestTraits
             for _ in 0..<4 {
                 for offset in (1...30).shuffled(using: &random) {
                     let stamp = Fixture.stamp(offset)
-                    let before = fixture.held(key)?.stamp ?? .zero
+                    let before = fixture.storedInfo(key)?.stamp ?? .zero
                     let result = offset % 5 == 0 ? fixture.applyTombstone(key, stamp) : fixture.apply(key, stamp)
                     #expect(result == (stamp >= before ? .stored : .superseded), "replay: PEERCACHE_SEED=\(seed)")
                 }
             }
-            #expect(fixture.held(key)?.stamp == Fixture.stamp(30))
-            #expect(fixture.held(key)?.isTombstone == true)
+            #expect(fixture.storedInfo(key)?.stamp == Fixture.stamp(30))
+            #expect(fixture.storedInfo(key)?.isTombstone == true)
             #expect(fixture.read(key) == nil)
         }
     }
@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         #expect(dropped)
         #expect(fixture.apply(key, Fixture.stamp(5)) == .discarded)
         #expect(fixture.apply(key, Fixture.stamp(4)) == .discarded)
-        #expect(fixture.guardStamp(key) == Fixture.stamp(5))
+        #expect(fixture.knownStamp(key) == Fixture.stamp(5))
         #expect(fixture.apply(key, Fixture.stamp(6)) == .stored)
     }
 
@@ -46,14 +46,14 @@ import PeerCacheTestTraits
         let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(1))
         #expect(fixture.apply(key, Fixture.stamp(2), bytes: 1 << 17 | 1) == .discarded)
-        #expect(fixture.held(key) == nil)
-        #expect(fixture.guardStamp(key) == Fixture.stamp(2))
+        #expect(fixture.storedInfo(key) == nil)
+        #expect(fixture.knownStamp(key) == Fixture.stamp(2))
         #expect(fixture.apply(key, Fixture.stamp(3), bytes: 1 << 17) == .stored)
         #expect(fixture.apply(key, Fixture.stamp(4), ttl: .seconds(-1)) == .discarded)
-        #expect(fixture.guardStamp(key) == Fixture.stamp(4))
+        #expect(fixture.knownStamp(key) == Fixture.stamp(4))
         let long = fixture.key(String(repeating: "k", count: 1025))
         #expect(fixture.apply(long, Fixture.stamp(9)) == .discarded)
-        #expect(fixture.guardStamp(long) == Fixture.stamp(9))
+        #expect(fixture.knownStamp(long) == Fixture.stamp(9))
         #expect(fixture.apply(fixture.key(String(repeating: "k", count: 1024)), Fixture.stamp(10)) == .stored)
     }
 
@@ -75,14 +75,14 @@ import PeerCacheTestTraits
         #expect(set(Fixture.stamp(2)) == (.discarded, Fixture.stamp(2), Fixture.stamp(3)))
         #expect(set(Fixture.stamp(4)) == (.stored, Fixture.stamp(4), Fixture.stamp(3)))
         #expect(set(Fixture.stamp(3)) == (.superseded, Fixture.stamp(3), Fixture.stamp(4)))
-        #expect(fixture.held(key)?.stamp == Fixture.stamp(4))
+        #expect(fixture.storedInfo(key)?.stamp == Fixture.stamp(4))
         let (result, stamp) = fixture.store.remove(key.id, key.bytes, keep: Tick(Fixture.now.value &+ 9), now: Fixture.now) {
             _ in
             Fixture.stamp(5)
         }
         #expect(result == .stored)
         #expect(stamp == Fixture.stamp(5))
-        #expect(fixture.held(key)?.expiry == Tick(Fixture.now.value &+ 9))
+        #expect(fixture.storedInfo(key)?.expiry == Tick(Fixture.now.value &+ 9))
     }
 
     @Test func writeChangesNothingIfMintReturnsNil() throws {
@@ -94,12 +94,12 @@ import PeerCacheTestTraits
             let (result, stamp) = fixture.store.set(key.id, bytes, value: value, ttl: nil, now: Fixture.now) { _ in nil }
             #expect(result == .aborted)
             #expect(stamp == .zero)
-            #expect(fixture.held(key)?.stamp == Fixture.stamp(2))
+            #expect(fixture.storedInfo(key)?.stamp == Fixture.stamp(2))
         }
         let (result, _) = fixture.store.remove(key.id, bytes, keep: Tick(Fixture.now.value &+ 9), now: Fixture.now) { _ in nil }
         #expect(result == .aborted)
-        #expect(fixture.held(key)?.stamp == Fixture.stamp(2))
-        #expect(fixture.guardStamp(key) == Fixture.stamp(2))
+        #expect(fixture.storedInfo(key)?.stamp == Fixture.stamp(2))
+        #expect(fixture.knownStamp(key) == Fixture.stamp(2))
     }
 
     @Test func writesToUnheldSlotsAndUnknownCachesAreRejected() throws {
@@ -107,11 +107,11 @@ import PeerCacheTestTraits
         let elsewhere = fixture.key("a", slot: Slot(hash: .max))
         #expect(fixture.apply(elsewhere, Fixture.stamp(1)) == .notReplica)
         #expect(fixture.read(elsewhere) == nil)
-        #expect(fixture.guardStamp(elsewhere) == .zero)
+        #expect(fixture.knownStamp(elsewhere) == .zero)
         let unknown = TestKey("a", hash: 0, cache: CacheIndex(.max))
         #expect(fixture.apply(unknown, Fixture.stamp(1)) == .notReplica)
         #expect(fixture.read(unknown) == nil)
-        #expect(fixture.guardStamp(unknown) == .zero)
+        #expect(fixture.knownStamp(unknown) == .zero)
         #expect(fixture.store.usage(of: unknown.id.cache) == CacheUsage())
     }
 
@@ -143,11 +143,11 @@ import PeerCacheTestTraits
             fixture.store.adopt(fixture.slot)
             let result = fixture.apply(key, stamp, ttl: .milliseconds(ttl))
             #expect(result == (ticks == nil ? .discarded : .stored))
-            #expect(fixture.held(key)?.expiry == ticks.map { Tick(Fixture.now.value &+ $0) })
+            #expect(fixture.storedInfo(key)?.expiry == ticks.map { Tick(Fixture.now.value &+ $0) })
             guard let ticks else { continue }
             #expect(fixture.read(key, now: Tick(Fixture.now.value &+ ticks &- 1)) != nil)
             #expect(fixture.read(key, now: Tick(Fixture.now.value &+ ticks)) == nil)
-            #expect(fixture.held(key) != nil, "expired entries are stored until they are dropped")
+            #expect(fixture.storedInfo(key) != nil, "expired entries are stored until they are dropped")
         }
         fixture.apply(key, Fixture.stamp(9000), ttl: .seconds(1 << 40))
         #expect(fixture.read(key, now: Tick(Fixture.now.value &- 1000)) != nil, "a backward clock step does not expire the longest TTL")
@@ -158,7 +158,7 @@ import PeerCacheTestTraits
         for number in 0..<500 {
             let key = TestKey("\(number)", hash: 42, cache: fixture.cache)
             #expect(fixture.apply(key, Fixture.stamp(number)) == .stored)
-            #expect(fixture.held(key)?.stamp == Fixture.stamp(number))
+            #expect(fixture.storedInfo(key)?.stamp == Fixture.stamp(number))
         }
         #expect(fixture.store.memory.entries <= 36 && fixture.store.memory.entries >= 24)
         #expect(fixture.store.checkInvariants() == nil)
@@ -172,7 +172,7 @@ import PeerCacheTestTraits
             fixture.apply(fixture.key("\(number)"), Fixture.stamp(number))
         }
         #expect(fixture.store.memory.entries == 5000)
-        let hashes = (0..<5000).map { Fixture.kept(fixture.key("\($0)").id.hash) }
+        let hashes = (0..<5000).map { Fixture.storedHash(fixture.key("\($0)").id.hash) }
         #expect(fixture.contents(of: fixture.slot).map(\.id.hash) == hashes.sorted())
         #expect(fixture.store.checkInvariants() == nil)
     }

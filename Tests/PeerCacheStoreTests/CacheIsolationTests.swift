@@ -59,7 +59,7 @@ import PeerCacheTestTraits
         source.apply(1, in: source.products, at: 100)
         #expect(source.drop(1, in: source.products))
         let request = PullRequest(slots: [slot], bucket: 0), exchange = try target.exchange
-        let page = try #require(try source.exchange.page(request, withExpired: true))
+        let page = try #require(try source.exchange.transferBatch(request, withExpired: true))
         #expect(page.withUnsafeBytes { exchange.apply($0, request: request, modes: [slot: .replace(keepingSince: .max)]) }?.slots == 1)
         #expect(target.apply(1, in: target.products, at: 50) == .discarded)
         #expect(target.apply(1, in: target.sessions, at: 50) == .stored)
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
             }
             replica.fill(round * 500..<round * 500 + 500, in: replica.products)
         }
-        let isStored = (0..<200).map { replica.key($0, in: replica.sessions) }.map { replica.store.held($0.id, $0.bytes) != nil }
+        let isStored = (0..<200).map { replica.key($0, in: replica.sessions) }.map { replica.store.storedInfo($0.id, $0.bytes) != nil }
         #expect(isStored.prefix(20).allSatisfy { $0 })
         #expect(isStored.dropFirst(20).count { $0 } < 90, "Most idle entries are evicted.")
         #expect(reads.drain(placement, me: ids[0], copies: { _ in 2 }).isEmpty)

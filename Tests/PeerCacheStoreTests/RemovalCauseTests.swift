@@ -58,7 +58,7 @@ import PeerCacheTestTraits
             return (misses, Double(right) / Double(max(1, misses)))
         }
 
-        func upkeep() {
+        func runMaintenance() {
             _ = store.expire(now: now, entriesMax: .max)
             while store.sweep(now: now, bytesMax: 1 << 20) {}
         }
@@ -76,7 +76,7 @@ import PeerCacheTestTraits
         let subject = try Subject()
         subject.put("evicted", 0..<Self.count)
         var others = 0
-        while subject.with("evicted", Self.count - 1, { subject.store.held($0, $1) != nil }) {
+        while subject.with("evicted", Self.count - 1, { subject.store.storedInfo($0, $1) != nil }) {
             subject.put("others", others..<others + 1000)
             others += 1000
         }
@@ -89,7 +89,7 @@ import PeerCacheTestTraits
         subject.put("expired", 0..<Self.count, ttl: .seconds(10))
         subject.milliseconds += 11_000
         #expect(subject.misses("expired", .expired) == (Self.count, 1))
-        subject.upkeep()
+        subject.runMaintenance()
         let (count, right) = subject.misses("expired", .expired)
         #expect(count == Self.count && right >= 0.95, "\(right)")
     }
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
                 _ = subject.store.applyTombstone($0, $1, stamp: stamp, keep: subject.now.later(by: 10_000), now: subject.now)
             }
         }
-        subject.upkeep()  // This collects most of the tombstones, because they exceed their share of the limit.
+        subject.runMaintenance()  // This collects most of the tombstones, because they exceed their share of the limit.
         let (count, right) = subject.misses("removed", .removed)
         #expect(count == Self.count && right >= 0.95, "\(right)")
     }
@@ -127,7 +127,7 @@ import PeerCacheTestTraits
         #expect(
             subject.store.past(subject.with("cleared", 1) { id, _ in id }, Array("cleared 1".utf8), now: subject.now)?.cause
                 == .removed)
-        subject.upkeep()
+        subject.runMaintenance()
         #expect(subject.with("cleared", 999) { subject.store.past($0, $1, now: subject.now) }?.cause == .removed)
     }
 
@@ -136,7 +136,7 @@ import PeerCacheTestTraits
         let subject = try Subject()
         subject.put("key", 0..<1, ttl: .seconds(1))
         subject.milliseconds += 2000
-        subject.upkeep()
+        subject.runMaintenance()
         let expired = try #require(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) })
         #expect(expired.cause == .expired && abs(expired.at.distance(to: subject.now)) <= 32)
         subject.put("key", 0..<1)
@@ -172,12 +172,12 @@ import PeerCacheTestTraits
     @Test func removalCausesTakeAtMostOneBytePerEntry() throws {
         let subject = try Subject()
         let memory = subject.store.memory
-        #expect(subject.store.fateBytes <= memory.entries, "\(subject.store.fateBytes) bytes for \(memory.entries) entries")
-        #expect(subject.store.fateBytes > memory.entries / 2)
+        #expect(subject.store.removalCauseBytes <= memory.entries, "\(subject.store.removalCauseBytes) bytes for \(memory.entries) entries")
+        #expect(subject.store.removalCauseBytes > memory.entries / 2)
     }
 }
 
 extension ByteStore {
     /// The bytes that the store uses to remember why entries were removed.
-    fileprivate var fateBytes: Int { (0..<shardCount).reduce(0) { $0 + cells[$1].withLock { $0.order.removalCauses.bytes } } }
+    fileprivate var removalCauseBytes: Int { (0..<shardCount).reduce(0) { $0 + cells[$1].withLock { $0.order.removalCauses.bytes } } }
 }

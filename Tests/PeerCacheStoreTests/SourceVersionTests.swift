@@ -32,8 +32,8 @@ import PeerCacheTestTraits
             key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .explicit, now: now)
     }
 
-    private func held(_ key: TestKey, _ fixture: StoreFixture) -> Write? {
-        fixture.store.heldWithVersion(key.id, key.bytes).map { info in
+    private func storedWrite(_ key: TestKey, _ fixture: StoreFixture) -> Write? {
+        fixture.store.storedInfoWithVersion(key.id, key.bytes).map { info in
             Write(
                 version: info.sourceVersion, stamp: Int(info.stamp.milliseconds - StoreFixture.milliseconds), isRemoval: info.isTombstone)
         }
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
                 }
             }
             let newest = writes.max { ($0.version, $0.stamp) < ($1.version, $1.stamp) }
-            #expect(held(key, fixture) == newest, "replay: PEERCACHE_SEED=\(seed)")
+            #expect(storedWrite(key, fixture) == newest, "replay: PEERCACHE_SEED=\(seed)")
         }
     }
 
@@ -64,7 +64,7 @@ import PeerCacheTestTraits
         let dropped = fixture.drop(key)
         #expect(dropped)
         // Another replica may still have version 5 with stamp 15. A read from both replicas must not treat that as the newest.
-        #expect(fixture.guardStamp(key) > StoreFixture.stamp(15))
+        #expect(fixture.knownStamp(key) > StoreFixture.stamp(15))
     }
 
     /// The journal's removals have no version. They reject every write with an older stamp, whatever its version.
@@ -73,7 +73,7 @@ import PeerCacheTestTraits
         apply(Write(version: 7, stamp: 12), key, fixture)
         #expect(fixture.applyTombstone(key, StoreFixture.stamp(11)) == .superseded)
         #expect(fixture.applyTombstone(key, StoreFixture.stamp(13)) == .discarded)
-        #expect(fixture.held(key) == nil)
+        #expect(fixture.storedInfo(key) == nil)
         #expect(apply(Write(version: 9, stamp: 12), key, fixture) == .discarded)
         #expect(fixture.applyTombstone(other, StoreFixture.stamp(14)) == .discarded)
         #expect(apply(Write(version: 9, stamp: 13), other, fixture) == .discarded)
@@ -97,7 +97,7 @@ import PeerCacheTestTraits
         let (result, _) = fixture.store.set(
             key.id, key.bytes, value: value, ttl: nil, now: StoreFixture.now, mint: { _ in StoreFixture.stamp(30) })
         #expect(result == .superseded)
-        #expect(held(key, fixture) == Write(version: 7, stamp: 12))
+        #expect(storedWrite(key, fixture) == Write(version: 7, stamp: 12))
     }
 
     /// Version 5 has the higher stamp, but it must lose the repair, whichever replica has it.
@@ -109,13 +109,13 @@ import PeerCacheTestTraits
         let pull = PullRequest(slots: [local.slot], bucket: key.id.bucket.index % BucketIndex.perSlot, isBucketOnly: true)
         let page = try #require(remote.store.transferBatch(pull, now: StoreFixture.now) { _ in Array("users".utf8) })
         let context = BatchContext(
-            cache: { _ in local.cache }, holds: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
+            cache: { _ in local.cache }, isReplica: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
             now: StoreFixture.now)
         var shipped: [Stamp] = []
         _ = try page.withUnsafeBytes { bytes in
             try local.store.repair(key.id.bucket, with: bytes, context) { _, _, info, _ in shipped.append(info.stamp) }
         }
-        #expect(held(key, local) == high)
+        #expect(storedWrite(key, local) == high)
         #expect(shipped == (isLocalHigher ? [StoreFixture.stamp(12)] : []))
     }
 
@@ -123,10 +123,10 @@ import PeerCacheTestTraits
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
         let (low, high) = (StoreFixture.stamp(15), StoreFixture.stamp(12))
         var read = QuorumRead(scheme, voters: 3)
-        #expect(read.next() == .ask([0, 1]))
+        #expect(read.next() == .query([0, 1]))
         read.answered(0, .init(latestKnownStamp: low, hasEntry: true, hasValue: true, version: 5))
         read.answered(1, .init(latestKnownStamp: high, hasEntry: true, version: 7))
-        #expect(read.next() == .askForValue(1))
+        #expect(read.next() == .fetchValue(1))
         read.answered(1, .init(latestKnownStamp: high, hasEntry: true, hasValue: true, version: 7))
         #expect(read.next() == .write(high, to: [0, 2]))
         #expect(read.version == 7)

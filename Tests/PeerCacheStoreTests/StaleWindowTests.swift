@@ -24,14 +24,14 @@ import PeerCacheTestTraits
         let fixture = try fixture(), key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(0), ttl: .milliseconds(640))
         let end = Fixture.now.later(by: 10)
-        #expect(fixture.held(key)?.withoutStaleWindow(Self.ticks).expiry == end)
+        #expect(fixture.storedInfo(key)?.withoutStaleWindow(Self.ticks).expiry == end)
         // To read only fresh values, a caller adds the stale window to the current time.
         #expect(fixture.read(key, now: end.earlier(by: 1).later(by: Self.ticks)) != nil)
         #expect(fixture.read(key, now: end.later(by: Self.ticks)) == nil)
         #expect(fixture.read(key, now: end.later(by: Self.ticks - 1)) != nil, "the entry has expired but is still readable")
         #expect(fixture.apply(key, Fixture.stamp(1), ttl: .zero) == .stored, "an entry that expires immediately is stored")
         #expect(fixture.apply(key, Fixture.stamp(2), ttl: nil) == .stored)
-        #expect(fixture.held(key)?.expiry == nil)
+        #expect(fixture.storedInfo(key)?.expiry == nil)
     }
 
     /// Older peers keep nothing after its TTL, so a transfer to them must treat a stale value as dropped.
@@ -44,14 +44,14 @@ import PeerCacheTestTraits
             let target = try fixture()
             let page = try #require(source.store.transferBatch(pull, now: Fixture.now, withExpired: withExpired) { _ in [1] })
             let context = BatchContext(
-                cache: { _ in target.cache }, holds: { _, _ in true },
+                cache: { _ in target.cache }, isReplica: { _, _ in true },
                 hash: { _, bytes in bytes.elementsEqual(key.bytes) ? key.id.hash : fresh.id.hash }, accepts: { _ in true }, now: Fixture.now
             )
             let result = try page.withUnsafeBytes { try target.store.merge($0, request: pull, isPossiblyStale: true, context) }
             #expect(result.refused == 0)
-            #expect(target.held(fresh) != nil)
-            #expect(target.held(key) == (withExpired ? source.held(key) : nil))
-            #expect(target.guardStamp(key) == Fixture.stamp(-2_000), "an older copy is refused in both cases")
+            #expect(target.storedInfo(fresh) != nil)
+            #expect(target.storedInfo(key) == (withExpired ? source.storedInfo(key) : nil))
+            #expect(target.knownStamp(key) == Fixture.stamp(-2_000), "an older copy is refused in both cases")
         }
     }
 
@@ -69,7 +69,7 @@ import PeerCacheTestTraits
         #expect(fixture.apply(key, Fixture.stamp(1)) == .stored)
         #expect(applyAbsence(fixture, key, Fixture.stamp(5)) == .stored, "the absence replaces a value that the loader no longer returns")
         #expect(fixture.read(key) == nil)
-        let info = try #require(fixture.held(key))
+        let info = try #require(fixture.storedInfo(key))
         #expect(info.isAbsence && info.isTombstone && info.valueBytes == 0 && info.expiry == Fixture.now.later(by: 60_005 / 64))
         #expect(fixture.apply(key, Fixture.stamp(4)) == .superseded)
         #expect(fixture.read(key) == nil)
@@ -84,9 +84,10 @@ import PeerCacheTestTraits
         let pull = PullRequest(slots: [source.slot], bucket: 0)
         let page = try #require(source.store.transferBatch(pull, now: Fixture.now) { _ in [1] })
         let context = BatchContext(
-            cache: { _ in target.cache }, holds: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true }, now: Fixture.now)
+            cache: { _ in target.cache }, isReplica: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
+            now: Fixture.now)
         _ = try page.withUnsafeBytes { try target.store.merge($0, request: pull, isPossiblyStale: false, context) }
-        #expect(target.held(key) == source.held(key) && target.held(key)?.isAbsence == true)
+        #expect(target.storedInfo(key) == source.storedInfo(key) && target.storedInfo(key)?.isAbsence == true)
     }
 
     /// The test records more absences than the store has room for.
@@ -94,7 +95,7 @@ import PeerCacheTestTraits
         let fixture = try fixture(limit: 1 << 20), removed = (0..<20).map { fixture.key("removed \($0)") }
         for key in removed { fixture.applyTombstone(key, Fixture.stamp(100)) }
         for number in 0..<50_000 { applyAbsence(fixture, fixture.key("unknown \(number)"), Fixture.stamp(0)) }
-        #expect(removed.allSatisfy { fixture.held($0)?.stamp == Fixture.stamp(100) })
+        #expect(removed.allSatisfy { fixture.storedInfo($0)?.stamp == Fixture.stamp(100) })
         #expect(fixture.store.memory.evictions > 0 && fixture.store.memory.collections == 0)
         for key in removed { #expect(fixture.apply(key, Fixture.stamp(99)) != .stored) }
         #expect(fixture.store.checkInvariants() == nil)
@@ -108,6 +109,6 @@ import PeerCacheTestTraits
             fixture.store.applyTombstone(key.id, bytes, version: 9, stamp: Fixture.stamp(1), keep: keep, now: Fixture.now)
                 == .stored)
         #expect(applyAbsence(fixture, key, Fixture.stamp(2)) == .superseded)
-        #expect(fixture.held(key)?.isAbsence == false)
+        #expect(fixture.storedInfo(key)?.isAbsence == false)
     }
 }

@@ -27,7 +27,7 @@ struct StoreFixture {
     }
 
     /// Returns the upper half of a hash. The store keeps only that half, so iteration reports hashes in this form.
-    static func kept(_ hash: UInt64) -> UInt64 { hash & ~0xFFFF_FFFF }
+    static func storedHash(_ hash: UInt64) -> UInt64 { hash & ~0xFFFF_FFFF }
 
     @discardableResult
     func apply(_ key: TestKey, _ stamp: Stamp, bytes: Int = 10, ttl: Duration? = nil, now: Tick = now) -> WriteResult {
@@ -45,8 +45,8 @@ struct StoreFixture {
     }
 
     func drop(_ key: TestKey) -> Bool { store.drop(key.id, key.bytes) }
-    func held(_ key: TestKey) -> EntryInfo? { store.held(key.id, key.bytes) }
-    func guardStamp(_ key: TestKey) -> Stamp { store.guardStamp(key.id, key.bytes) }
+    func storedInfo(_ key: TestKey) -> EntryInfo? { store.storedInfo(key.id, key.bytes) }
+    func knownStamp(_ key: TestKey) -> Stamp { store.knownStamp(key.id, key.bytes) }
 
     func contents(of slot: Slot, betweenBuckets: (Int) -> Void = { _ in }) -> [(id: KeyID, key: [UInt8], info: EntryInfo)] {
         var seen: [(id: KeyID, key: [UInt8], info: EntryInfo)] = []

@@ -12,17 +12,17 @@ struct StoreModel {
         var order: Int
     }
 
-    var held: [TestKey: Entry] = [:]
+    var entries: [TestKey: Entry] = [:]
     var watermarks: [Int: Stamp] = [:]
-    var cacheFloors: [CacheIndex: Stamp] = [:]
+    var clearWatermarks: [CacheIndex: Stamp] = [:]
     var slots: Set<Int> = []
-    let floorsPerSlot: Int
+    let watermarksPerSlot: Int
     var limit: Int
     private var order = 0
 
-    init(limit: Int, floorsPerSlot: Int) {
+    init(limit: Int, watermarksPerSlot: Int) {
         self.limit = limit
-        self.floorsPerSlot = floorsPerSlot
+        self.watermarksPerSlot = watermarksPerSlot
     }
 
     enum Content {
@@ -32,22 +32,22 @@ struct StoreModel {
 
     // MARK: Reads
 
-    func isCleared(_ key: TestKey, _ entry: Entry) -> Bool { entry.info.stamp <= cacheFloors[key.id.cache] ?? .zero }
+    func isCleared(_ key: TestKey, _ entry: Entry) -> Bool { entry.info.stamp <= clearWatermarks[key.id.cache] ?? .zero }
 
-    func visible(_ key: TestKey) -> Entry? { held[key].flatMap { isCleared(key, $0) ? nil : $0 } }
+    func visible(_ key: TestKey) -> Entry? { entries[key].flatMap { isCleared(key, $0) ? nil : $0 } }
 
-    func guardStamp(_ key: TestKey) -> Stamp {
-        visible(key)?.info.stamp ?? max(floor(key.id.bucket), cacheFloors[key.id.cache] ?? .zero)
+    func knownStamp(_ key: TestKey) -> Stamp {
+        visible(key)?.info.stamp ?? max(watermark(key.id.bucket), clearWatermarks[key.id.cache] ?? .zero)
     }
 
-    func floor(_ bucket: BucketIndex) -> Stamp { watermarks[floorIndex(bucket)] ?? .zero }
+    func watermark(_ bucket: BucketIndex) -> Stamp { watermarks[watermarkIndex(bucket)] ?? .zero }
 
-    private func floorIndex(_ bucket: BucketIndex) -> Int { bucket.index * floorsPerSlot / BucketIndex.perSlot }
+    private func watermarkIndex(_ bucket: BucketIndex) -> Int { bucket.index * watermarksPerSlot / BucketIndex.perSlot }
 
     mutating func read(_ key: TestKey, now: Tick) -> Entry? {
         guard let entry = visible(key), !entry.info.isTombstone, !isDead(entry, now) else { return nil }
         order += 1
-        held[key]?.order = order
+        entries[key]?.order = order
         return entry
     }
 
@@ -65,7 +65,7 @@ struct StoreModel {
         _ key: TestKey, _ stamp: Stamp, _ content: Content, isMinted: Bool, evictions: Evictions, now: Tick
     ) -> WriteResult {
         guard slots.contains(key.id.slot.index) else { return .notReplica }
-        if let entry = held[key], isCleared(key, entry) { drop(key) }
+        if let entry = entries[key], isCleared(key, entry) { drop(key) }
         if !isMinted, let refusal = refusal(key, stamp) { return refusal }
         evict(evictions, sparing: key)
         if isMinted, let refusal = refusal(key, stamp) { return refusal }
@@ -90,12 +90,12 @@ struct StoreModel {
         }
         if isDead {
             drop(key)
-            raiseFloor(key.id.bucket, stamp)
+            raiseWatermark(key.id.bucket, stamp)
             return .discarded
         }
         order += 1
         let charge = Self.charge(key: key.bytes.count, value: info.valueBytes)
-        held[key] = Entry(info: info, fill: fill, charge: charge, order: order)
+        entries[key] = Entry(info: info, fill: fill, charge: charge, order: order)
         return .stored
     }
 
@@ -113,26 +113,26 @@ struct StoreModel {
     }
 
     private func refusal(_ key: TestKey, _ stamp: Stamp) -> WriteResult? {
-        let known = guardStamp(key)
+        let known = knownStamp(key)
         if stamp > known { return nil }
         guard let entry = visible(key) else { return .discarded }
         return entry.info.stamp == stamp ? .stored : .superseded
     }
 
     mutating func drop(_ key: TestKey) {
-        guard let entry = held.removeValue(forKey: key) else { return }
-        raiseFloor(key.id.bucket, entry.info.stamp)
+        guard let entry = entries.removeValue(forKey: key) else { return }
+        raiseWatermark(key.id.bucket, entry.info.stamp)
     }
 
-    mutating func raiseFloor(_ bucket: BucketIndex, _ stamp: Stamp) {
+    mutating func raiseWatermark(_ bucket: BucketIndex, _ stamp: Stamp) {
         guard slots.contains(bucket.slot) else { return }
-        watermarks[floorIndex(bucket)] = max(floor(bucket), stamp)
+        watermarks[watermarkIndex(bucket)] = max(watermark(bucket), stamp)
     }
 
-    mutating func forget(_ slot: Slot) {
+    mutating func discard(_ slot: Slot) {
         slots.remove(slot.index)
-        held = held.filter { $0.key.id.slot != slot }
-        watermarks = watermarks.filter { $0.key / floorsPerSlot != slot.index }
+        entries = entries.filter { $0.key.id.slot != slot }
+        watermarks = watermarks.filter { $0.key / watermarksPerSlot != slot.index }
     }
 
     // MARK: Eviction
@@ -153,14 +153,14 @@ struct StoreModel {
     }
 
     var hasTooManyTombstones: Bool {
-        held.values.reduce(0) { $0 + ($1.info.isTombstone ? $1.charge : 0) } > limit / 20
+        entries.values.reduce(0) { $0 + ($1.info.isTombstone ? $1.charge : 0) } > limit / 20
     }
 
     func oldest(tombstones: Bool, sparing key: TestKey?) -> TestKey? {
-        held.lazy.filter { $0.value.info.isTombstone == tombstones && $0.key != key }.min { $0.value.order < $1.value.order }?.key
+        entries.lazy.filter { $0.value.info.isTombstone == tombstones && $0.key != key }.min { $0.value.order < $1.value.order }?.key
     }
 
     mutating func dropAll(where condition: (TestKey, Entry) -> Bool) {
-        for key in held.filter({ condition($0.key, $0.value) }).keys { drop(key) }
+        for key in entries.filter({ condition($0.key, $0.value) }).keys { drop(key) }
     }
 }

@@ -16,14 +16,14 @@ import PeerCacheTestTraits
 
     @Test(arguments: Seeds.chosen(1...4))
     func matchesModelWhenEverythingFits(seed: UInt64) throws {
-        var run = try ModelRun(seed: seed, limit: 64 << 20, floorsPerSlot: 8, keys: 120, valueBytesMax: 300)
+        var run = try ModelRun(seed: seed, limit: 64 << 20, watermarksPerSlot: 8, keys: 120, valueBytesMax: 300)
         run.perform(Self.operations)
         #expect(run.store.memory.evictions == 0)
     }
 
     @Test(arguments: Seeds.chosen(1...4))
     func matchesModelWithExactLRUEviction(seed: UInt64) throws {
-        var run = try ModelRun(seed: seed, limit: 3 << 20, floorsPerSlot: 2, keys: 120, valueBytesMax: 100_000)
+        var run = try ModelRun(seed: seed, limit: 3 << 20, watermarksPerSlot: 2, keys: 120, valueBytesMax: 100_000)
         run.perform(Self.operations)
         #expect(run.store.memory.evictions > Self.operations / 1000)
     }
@@ -32,7 +32,7 @@ import PeerCacheTestTraits
     @Test(arguments: PolicyKind.allCases)
     func matchesModelWithEachPolicyAndQuotas(policy: PolicyKind) throws {
         var run = try ModelRun(
-            seed: Seeds.chosen(7...7)[0], limit: 3 << 20, floorsPerSlot: 2, keys: 120, valueBytesMax: 100_000, policy: policy)
+            seed: Seeds.chosen(7...7)[0], limit: 3 << 20, watermarksPerSlot: 2, keys: 120, valueBytesMax: 100_000, policy: policy)
         run.perform(Self.operations)
         #expect(run.store.memory.evictions > Self.operations / 1000)
     }
@@ -57,7 +57,7 @@ private struct ModelRun {
     private var step = 0
 
     /// - Parameter policy: The eviction policy, or `nil` for exact LRU.
-    init(seed: UInt64, limit: Int, floorsPerSlot: Int, keys count: Int, valueBytesMax: Int, policy: PolicyKind? = nil) throws {
+    init(seed: UInt64, limit: Int, watermarksPerSlot: Int, keys count: Int, valueBytesMax: Int, policy: PolicyKind? = nil) throws {
         self.seed = seed
         self.limit = limit
         isExact = policy == nil
@@ -79,7 +79,7 @@ private struct ModelRun {
         self.caches = caches
         self.slots = slots
         self.keys = keys
-        model = StoreModel(limit: limit, floorsPerSlot: floorsPerSlot)
+        model = StoreModel(limit: limit, watermarksPerSlot: watermarksPerSlot)
         for slot in slots {
             store.adopt(slot)
             model.slots.insert(slot.index)
@@ -117,8 +117,8 @@ private struct ModelRun {
         case 400..<450: return write(key, .tombstone(keep: keep()), stamp: nil)
         case 450..<500: return write(key, .tombstone(keep: keep()), stamp: foreignStamp(key))
         case 500..<750: return read(key)
-        case 750..<850: return agree(store.held(key.id, key.bytes), model.visible(key)?.info, "held")
-        case 850..<900: return agree(store.guardStamp(key.id, key.bytes), model.guardStamp(key), "guard")
+        case 750..<850: return agree(store.storedInfo(key.id, key.bytes), model.visible(key)?.info, "held")
+        case 850..<900: return agree(store.knownStamp(key.id, key.bytes), model.knownStamp(key), "guard")
         case 900..<920:
             let dropped = store.drop(key.id, key.bytes)
             defer { model.drop(key) }
@@ -128,20 +128,20 @@ private struct ModelRun {
             return true
         case 970..<980: return expireAndSweep()
         case 980..<990: return iterate(slots[pick(slots.count)])
-        case 990..<992: return forget(slots[pick(slots.count)])
+        case 990..<992: return discard(slots[pick(slots.count)])
         case 992: return changeLimit()
         case 993 where !isExact: return changeQuota()
         case 993..<997:
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: 7)
             store.raiseWatermark(of: key.id.bucket, to: stamp)
-            model.raiseFloor(key.id.bucket, stamp)
-            return agree(store.watermark(of: key.id.bucket), model.floor(key.id.bucket), "floor")
+            model.raiseWatermark(key.id.bucket, stamp)
+            return agree(store.watermark(of: key.id.bucket), model.watermark(key.id.bucket), "floor")
         default:
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: UInt32(pick(3)))
             store.raiseClearWatermark(key.id.cache, to: stamp)
-            model.cacheFloors[key.id.cache] = max(stamp, model.cacheFloors[key.id.cache] ?? .zero)
+            model.clearWatermarks[key.id.cache] = max(stamp, model.clearWatermarks[key.id.cache] ?? .zero)
             // If the model infers the victims from missing keys, sweep first, so that cleared entries are not mistaken for victims.
-            return agree(store.clearWatermark(key.id.cache), model.cacheFloors[key.id.cache] ?? .zero, "clear watermark")
+            return agree(store.clearWatermark(key.id.cache), model.clearWatermarks[key.id.cache] ?? .zero, "clear watermark")
                 && (isExact || sweep(evictionsBefore: store.memory.evictions))
         }
     }
@@ -161,7 +161,7 @@ private struct ModelRun {
     /// Returns a stamp from another peer, which may be old, new, or equal to the key's latest known stamp.
     private mutating func foreignStamp(_ key: TestKey) -> Stamp {
         switch pick(10) {
-        case 0: model.guardStamp(key)
+        case 0: model.knownStamp(key)
         case 1..<5: Stamp(clock: clock &- UInt64(pick(1 << 28)), origin: UInt32(pick(3)))
         default: Stamp(clock: nextClock(), origin: UInt32(pick(3)))
         }
@@ -195,14 +195,14 @@ private struct ModelRun {
         let expected = model.write(key, final, content, isMinted: stamp == nil, evictions: evictions, now: now)
         if stamp == nil, result != .notReplica, knownStamp == nil { return agree(true, false, "mint was not called") }
         return agree(result, expected, "write of \(content) at \(final), \(evictions)")
-            && quotasAreKept() && agree(store.held(key.id, bytes), model.visible(key)?.info, "entry after write")
+            && quotasAreRespected() && agree(store.storedInfo(key.id, bytes), model.visible(key)?.info, "entry after write")
     }
 
     /// Expires entries in the model as a write does in the store. A write drops only a few, so a larger backlog is expired explicitly.
     private mutating func expireBeforeWrite(_ key: TestKey) {
         guard model.slots.contains(key.id.slot.index) else { return }
         let (before, now) = (model, now)
-        let dead = before.held.filter { before.isDead($0.value, now) }
+        let dead = before.entries.filter { before.isDead($0.value, now) }
         if dead.count > 10 { _ = store.expire(now: now, entriesMax: .max) }
         for key in dead.keys { model.drop(key) }
     }
@@ -227,14 +227,14 @@ private struct ModelRun {
     private func evictions(since before: Int, sparing spared: TestKey?) -> StoreModel.Evictions {
         let count = store.memory.evictions - before
         if isExact || count == 0 { return .leastRecent(count) }
-        let evicted = model.held.keys.filter { $0 != spared && store.held($0.id, $0.bytes) == nil }
+        let evicted = model.entries.keys.filter { $0 != spared && store.storedInfo($0.id, $0.bytes) == nil }
         if evicted.count != count {
             Issue.record("\(evicted.count) entries are missing, \(count) evicted, step \(step). PEERCACHE_SEED=\(seed)")
         }
         return .keys(evicted)
     }
 
-    private func quotasAreKept() -> Bool {
+    private func quotasAreRespected() -> Bool {
         quotas.allSatisfy { cache, quota in
             let bytes = store.usage(of: cache).valueBytes
             return agree(bytes <= quota, true, "\(bytes) bytes of a cache with a quota of \(quota)")
@@ -248,7 +248,7 @@ private struct ModelRun {
         do { try store.setQuota(cache, quota) } catch { return agree("\(error)", "", "quota") }
         model.evict(evictions(since: before, sparing: nil), sparing: nil)
         quotas[cache] = quota
-        return quotasAreKept()
+        return quotasAreRespected()
     }
 
     /// Changes the memory limit, but only in runs whose store is small enough to evict anyway.
@@ -272,11 +272,11 @@ private struct ModelRun {
 
     private mutating func sweep(evictionsBefore before: Int) -> Bool {
         let (left, cleared) = (store.sweep(now: now, bytesMax: .max), model)
-        if isExact || model.held.allSatisfy({ !cleared.isCleared($0.key, $0.value) }) {
+        if isExact || model.entries.allSatisfy({ !cleared.isCleared($0.key, $0.value) }) {
             model.evict(evictions(since: before, sparing: nil), sparing: nil)
         } else if store.memory.evictions > before {
             // The sweep also made room for a sketch. Some of its victims may have been cleared anyway.
-            let evicted = model.held.filter { !cleared.isCleared($0.key, $0.value) && store.held($0.key.id, $0.key.bytes) == nil }
+            let evicted = model.entries.filter { !cleared.isCleared($0.key, $0.value) && store.storedInfo($0.key.id, $0.key.bytes) == nil }
             guard agree(evicted.count <= store.memory.evictions - before, true, "evictions of a sweep") else { return false }
             model.evict(.keys(Array(evicted.keys)), sparing: nil)
         }
@@ -285,15 +285,15 @@ private struct ModelRun {
         return agree(left, false, "work left after an unbounded sweep")
     }
 
-    private mutating func forget(_ slot: Slot) -> Bool {
+    private mutating func discard(_ slot: Slot) -> Bool {
         if model.slots.contains(slot.index) {
             store.release(slot)
-            model.forget(slot)
+            model.discard(slot)
         } else {
             store.adopt(slot)
             model.slots.insert(slot.index)
         }
-        return agree(store.isHeld(slot), model.slots.contains(slot.index), "slot is stored")
+        return agree(store.isStored(slot), model.slots.contains(slot.index), "slot is stored")
     }
 
     private mutating func iterate(_ slot: Slot) -> Bool {
@@ -312,9 +312,9 @@ private struct ModelRun {
             }
         }
         var expected: [TestKey: EntryInfo] = [:]
-        for (key, entry) in model.held where key.id.slot == slot {
+        for (key, entry) in model.entries where key.id.slot == slot {
             var key = key
-            key.id.hash = StoreFixture.kept(key.id.hash)
+            key.id.hash = StoreFixture.storedHash(key.id.hash)
             expected[key] = entry.info
         }
         return agree(isOrdered, true, "order of hash") && agree(repeats, 0, "seen twice") && agree(seen, expected, "iteration")
@@ -322,12 +322,12 @@ private struct ModelRun {
 
     private func everythingAgrees() -> Bool {
         guard agree(store.checkInvariants(), nil, "invariants") else { return false }
-        for key in keys where store.held(key.id, key.bytes) != model.visible(key)?.info {
-            return agree(store.held(key.id, key.bytes), model.visible(key)?.info, "entry for \(key)")
+        for key in keys where store.storedInfo(key.id, key.bytes) != model.visible(key)?.info {
+            return agree(store.storedInfo(key.id, key.bytes), model.visible(key)?.info, "entry for \(key)")
         }
         for cache in caches {
             var usage = CacheUsage()
-            for (key, entry) in model.held where key.id.cache == cache {
+            for (key, entry) in model.entries where key.id.cache == cache {
                 usage.bytes += entry.charge
                 if entry.info.isTombstone {
                     usage.tombstones += 1
@@ -339,7 +339,7 @@ private struct ModelRun {
             guard agree(store.usage(of: cache), usage, "usage") else { return false }
         }
         let memory = store.memory
-        return agree(memory.counted <= memory.limit, true, "bound") && agree(memory.slotsHeld, model.slots.count, "slot count")
-            && agree(memory.entries + memory.tombstones, model.held.count, "entries")
+        return agree(memory.counted <= memory.limit, true, "bound") && agree(memory.storedSlots, model.slots.count, "slot count")
+            && agree(memory.entries + memory.tombstones, model.entries.count, "entries")
     }
 }

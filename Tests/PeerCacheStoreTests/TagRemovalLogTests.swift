@@ -112,7 +112,7 @@ import PeerCacheTestTraits
             fixture.store.transferBatch(PullRequest(slots: [fixture.slot], bucket: 0), now: StoreFixture.now) { _ in [0] })
         var found: [Int] = []
         _ = try page.withUnsafeBytes { page in
-            try PayloadDecoder.page(page) { bucket, _ in
+            try PayloadDecoder.transferBatch(page) { bucket, _ in
                 for entry in bucket.entries where entry.kind == .value && entry.tags == ValueTags((0..<entry.value.count).map(tag)) {
                     found.append(entry.value.count)
                 }

@@ -52,7 +52,7 @@ import PeerCacheTestTraits
             copy = [UInt8](repeating: 0, count: length)
             _ = copy.withUnsafeMutableBytes { fixture.store.copy(key.id, bytes, into: $0, now: StoreFixture.now) }
             #expect(copy == value, "\(length) bytes")
-            #expect(fixture.store.tags(key.id, bytes) == tags && fixture.held(key)?.valueBytes == length)
+            #expect(fixture.store.tags(key.id, bytes) == tags && fixture.storedInfo(key)?.valueBytes == length)
         }
         #expect(fixture.store.checkInvariants() == nil)
     }
@@ -64,10 +64,10 @@ import PeerCacheTestTraits
         apply(other, tags: [3], StoreFixture.stamp(3))
         fixture.apply(none, StoreFixture.stamp(4))
         fixture.store.removeLegacyTag(1, through: StoreFixture.stamp(10).clock)
-        for key in [one, both] { #expect(fixture.read(key) == nil && fixture.held(key) == nil) }
-        for key in [other, none] { #expect(fixture.read(key) != nil && fixture.held(key) != nil) }
+        for key in [one, both] { #expect(fixture.read(key) == nil && fixture.storedInfo(key) == nil) }
+        for key in [other, none] { #expect(fixture.read(key) != nil && fixture.storedInfo(key) != nil) }
         // The latest known stamp changes, so that an update notices the removal. Writes older than the value are rejected.
-        #expect(fixture.guardStamp(both) > StoreFixture.stamp(2))
+        #expect(fixture.knownStamp(both) > StoreFixture.stamp(2))
         #expect(apply(both, tags: [], StoreFixture.stamp(1)) == .discarded)
         // The result of a load that began before the removal is a miss, but that of a later load is a hit.
         apply(one, tags: [1], StoreFixture.stamp(9))
@@ -88,7 +88,7 @@ import PeerCacheTestTraits
         apply(long, [UInt8](repeating: 1, count: 20_000), tags: [1], StoreFixture.stamp(1))
         let page = try #require(fixture.store.transferBatch(request, now: StoreFixture.now) { _ in [0] })
         let context = BatchContext(
-            cache: { _ in target.cache }, holds: { _, _ in true }, hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 },
+            cache: { _ in target.cache }, isReplica: { _, _ in true }, hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 },
             accepts: { _ in true }, now: StoreFixture.now)
         let result = try page.withUnsafeBytes { try target.store.merge($0, request: request, isPossiblyStale: false, context) }
         #expect(result.deferred.map(\.key.bytes) == [long.bytes])

@@ -24,7 +24,7 @@ import PeerCacheTestTraits
         for handle in 0..<100_000 { run.insert(handle, after: UInt32(1000 + handle % 16)) }
         run.now &+= 2000
         var calls = 0
-        while calls < 10_000, case let (due, isPaused) = run.collect(looks: 100), !due.isEmpty || isPaused {
+        while calls < 10_000, case let (due, isPaused) = run.collect(budget: 100), !due.isEmpty || isPaused {
             #expect(due.count <= 100)
             calls += 1
         }
@@ -69,8 +69,8 @@ private struct WheelRun {
         expiries[number] = expiry
     }
 
-    mutating func collect(looks: Int) -> (due: [Int], isPaused: Bool) {
-        var (due, left) = ([Int](), looks)
+    mutating func collect(budget: Int) -> (due: [Int], isPaused: Bool) {
+        var (due, left) = ([Int](), budget)
         while true {
             switch wheel.next(now: Tick(now), scansLeft: &left, entries) {
             case .due(let handle): due.append(Int(handle) / 3 - 1)
@@ -99,20 +99,20 @@ private struct WheelRun {
             now &+= UInt32.random(in: 0...1 << bits, using: &random)
             // Collect in slices with changes in between, as the store does.
             for _ in 0..<2 {
-                let (due, isPaused) = collect(looks: Int.random(in: 0..<20, using: &random))
+                let (due, isPaused) = collect(budget: Int.random(in: 0..<20, using: &random))
                 if let problem = remove(due) { return problem }
                 if !isPaused { break }
                 if let number = expiries.keys.min() { if let problem = replace(number) { return problem } }
             }
             for _ in 0..<2 {  // Collect twice, because a paused pass may have had an earlier target.
-                let (due, _) = collect(looks: .max)
+                let (due, _) = collect(budget: .max)
                 if let problem = remove(due) { return problem }
             }
             if let late = expiries.first(where: { isDue($0.value) }) { return "\(late.key) is late by \(now &- late.value)" }
         case 90..<95:
             let before = now
             now &-= UInt32.random(in: 0..<100, using: &random)
-            let (due, _) = collect(looks: .max)
+            let (due, _) = collect(budget: .max)
             now = before
             if !due.isEmpty { return "an entry was due after the clock moved backwards" }
         default: return wheel.check(entries)

@@ -96,7 +96,7 @@ import PeerCacheTestTraits
         try await cache.set(1, "before")
         try await withGracefulShutdown(peer) {
             try await eventually("the peer is running") {
-                if case .alone(isRun: true) = peer.cluster.life.currentPhase { true } else { false }
+                if case .alone(isRun: true) = peer.cluster.lifecycle.currentPhase { true } else { false }
             }
             try await expectError(.alreadyRunning) { try await peer.run() }
             try await cache.expect(1, "before")

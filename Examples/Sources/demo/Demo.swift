@@ -44,7 +44,7 @@ struct Demo: AsyncParsableCommand {
 
     func run() async throws {
         let signals = await UnixSignalsSequence(trapping: .sigint, .sigterm, .sighup)
-        let screen = Screen(isSilent: json)
+        let screen = Screen(isQuiet: json)
         let report = Report(screen: screen)
         let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-demo-\(UUID().uuidString)").path
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)

@@ -39,13 +39,14 @@ struct DemoRun: Sendable {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { await shops.run() }
-            screen.say("Starting three instances that share one database …")
+            screen.printMessage("Starting three instances that share one database …")
             _ = try await shops.start(3)
             let formed = try await shops.waitForCluster(timeout: .seconds(60))
-            screen.say("Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Background traffic: \(requestsPerSecond) requests/s.")
+            screen.printMessage(
+                "Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Background traffic: \(requestsPerSecond) requests/s.")
             let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
-            screen.say("Admin pages: \(pages.joined(separator: "  "))")
-            screen.say(LiveTable.legend)
+            screen.printMessage("Admin pages: \(pages.joined(separator: "  "))")
+            screen.printMessage(LiveTable.legend)
 
             group.addTask {
                 var table = LiveTable(shops: shops, screen: screen)
@@ -53,7 +54,7 @@ struct DemoRun: Sendable {
             }
             try await Task.sleep(for: warmUp)
             for check in Self.checks {
-                screen.say("Next: (\(check.letter)) \(check.name) …")
+                screen.printMessage("Next: (\(check.letter)) \(check.name) …")
                 report.add(try await result(of: check))
             }
         }

@@ -23,7 +23,7 @@ final class Report: Sendable {
 
     func add(_ result: CheckResult) {
         results.withLock { $0.append(result) }
-        screen.say(Self.line(result))
+        screen.printMessage(Self.line(result))
     }
 
     /// Marks every check that has no result as failed.
@@ -44,11 +44,11 @@ final class Report: Sendable {
             return
         }
         let failed = results.filter { !$0.passed }.count
-        screen.say("")
-        screen.say("Summary: \(results.count - failed) of \(results.count) checks passed")
-        for result in results { screen.say(Self.line(result)) }
-        screen.say("")
-        screen.say(Self.failedColumnNote)
+        screen.printMessage("")
+        screen.printMessage("Summary: \(results.count - failed) of \(results.count) checks passed")
+        for result in results { screen.printMessage(Self.line(result)) }
+        screen.printMessage("")
+        screen.printMessage(Self.failedColumnNote)
     }
 
     /// Explains why the table can show failed requests even though every check passes.

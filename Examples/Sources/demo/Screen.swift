@@ -4,20 +4,20 @@ import Synchronization
 /// Manages the demo's standard output. On a terminal, messages scroll above a table that is redrawn in place.
 final class Screen: Sendable {
     private let isTerminal: Bool
-    private let isSilent: Bool
+    private let isQuiet: Bool
     private let table = Mutex<[String]>([])
     private let linesSinceHeader = Mutex(Screen.linesPerHeader)
     private static let linesPerHeader = 30
 
-    /// - Parameter isSilent: Whether to suppress everything except JSON objects.
-    init(isSilent: Bool) {
-        self.isSilent = isSilent
+    /// - Parameter isQuiet: Whether to suppress everything except JSON objects.
+    init(isQuiet: Bool) {
+        self.isQuiet = isQuiet
         isTerminal = isatty(STDOUT_FILENO) == 1
     }
 
     /// Prints a permanent message above the table.
-    func say(_ message: String) {
-        guard !isSilent else { return }
+    func printMessage(_ message: String) {
+        guard !isQuiet else { return }
         table.withLock { table in
             guard isTerminal else { return write(message + "\n") }
             write(erasing(table) + message + "\n" + joined(table))
@@ -26,7 +26,7 @@ final class Screen: Sendable {
 
     /// Redraws the table on a terminal. Otherwise, prints the rows and repeats the header periodically.
     func show(header: String, _ lines: [String]) {
-        guard !isSilent else { return }
+        guard !isQuiet else { return }
         table.withLock { table in
             guard isTerminal else {
                 let isDue = linesSinceHeader.withLock { count in

@@ -28,7 +28,7 @@ extension CachePeer {
     }
 
     /// This peer's status as JSON, or nil if the peer is not listening.
-    var statusJSON: [UInt8]? { cluster.life.transport == nil ? nil : metrics.recent.json(statistics) }
+    var statusJSON: [UInt8]? { cluster.lifecycle.transport == nil ? nil : metrics.recent.json(statistics) }
 
     func clusterStatus() async -> ClusterStatus { await metrics.collector.status { self.metrics.recent.status(self.statistics) } }
 }
@@ -50,7 +50,7 @@ private struct PeerAdminSource: AdminDataSource {
 
     func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
         guard let cache = peer.engine.caches.all.first(where: { $0.name == name }) else { throw .unknownCache }
-        let key = cache.key(key), lastRead = cache.trail.last(key.hash)
+        let key = cache.key(key), lastRead = cache.history.last(key.hash)
         let found: KeyExplanation
         do { found = try await KeyExplanation(of: key, in: cache) } catch {
             throw KeyLookupError(message: error.coded?.message ?? "\(error)")

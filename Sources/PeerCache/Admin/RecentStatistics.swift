@@ -38,7 +38,7 @@ final class RecentStatistics: Sendable {
         var failingSince: [Int: Int64] = [:]
         /// The time since which reads have been slower than loads in every one-minute window, by cache index.
         var slowerThanLoaderSince: [Int: Int64] = [:]
-        var began: Int64?
+        var startedAt: Int64?
         var digest: (value: UInt64, since: Int64)?
         var cachedJSON: (bytes: [UInt8], nanoseconds: Int64)?
     }
@@ -69,7 +69,7 @@ final class RecentStatistics: Sendable {
         hotKeys.decay()
         let sample = Sample(stats)
         state.withLock { state in
-            state.began = state.began ?? sample.nanoseconds
+            state.startedAt = state.startedAt ?? sample.nanoseconds
             Self.trackDigest(stats.routing.digest, sample.nanoseconds, &state)
             if let last = state.samples.last {
                 let deltas = sample.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
@@ -117,7 +117,7 @@ final class RecentStatistics: Sendable {
         let (before, startedAt, digestSince, failing, useless, readTrend, loadTrend) = state.withLock { state in
             Self.trackDigest(routing.digest, now.nanoseconds, &state)
             return (
-                state.samples.first, state.began ?? now.nanoseconds, state.digest?.since ?? now.nanoseconds, state.failingSince,
+                state.samples.first, state.startedAt ?? now.nanoseconds, state.digest?.since ?? now.nanoseconds, state.failingSince,
                 state.slowerThanLoaderSince,
                 state.readTrend, state.loadTrend
             )
@@ -280,7 +280,7 @@ extension PeerStatus.LoadFailure {
 
 extension PeerStatus.Region {
     fileprivate init(_ status: RegionLink.Status) {
-        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.behind, keysWaiting: status.waiting)
+        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.lag, keysWaiting: status.waiting)
     }
 }
 

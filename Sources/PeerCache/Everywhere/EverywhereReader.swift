@@ -9,10 +9,10 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     typealias ObjectPointer = UnsafeMutablePointer<Atomic<UnsafeRawPointer>>
 
     private let readers: NearReaders
-    private let place: ObjectPointer
+    private let pointer: ObjectPointer
     private let value: Unmanaged<EverywhereValue>
 
-    init(_ value: EverywhereValue) { (readers, place, self.value) = (value.near.readers, value.currentObject, .passUnretained(value)) }
+    init(_ value: EverywhereValue) { (readers, pointer, self.value) = (value.near.readers, value.currentObject, .passUnretained(value)) }
 
     /// An object that stays alive until it is passed to ``leave(_:)``.
     @usableFromInline
@@ -29,7 +29,7 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     @inline(never)
     func enter() -> Hit {
         guard let line = readers.enter() else { return Hit(object: value._withUnsafeGuaranteedRef { $0.retained() }, line: nil) }
-        return Hit(object: place.pointee.load(ordering: .acquiring), line: line)
+        return Hit(object: pointer.pointee.load(ordering: .acquiring), line: line)
     }
 
     @usableFromInline

@@ -125,7 +125,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 let running = state.machine.running
                 obsoleteTasks = state.tasks.keys.filter { !running.contains($0) }.compactMap { state.tasks.removeValue(forKey: $0) }
             }
-            guard cluster.life.isRunning || state.machine.isAwaited || state.urgentWaiters > 0 else { return [] }
+            guard cluster.lifecycle.isRunning || state.machine.isAwaited || state.urgentWaiters > 0 else { return [] }
             Self.updateMembership(cluster.routing, &state.machine)
             let effects = state.machine.step(now: cluster.clock.now())
             for case .timeOut(let number) in effects {
@@ -331,12 +331,12 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         func deadline(after duration: Duration) -> Int64 {
             ClusterClock.monotonicNanoseconds + min(max(.zero, duration), .seconds(365 * 86_400)).nanosecondsSaturating
         }
-        func isFinished() -> Bool { stamp > .zero || cluster.life.isStopped || cluster.tasks.isStopped }
+        func isFinished() -> Bool { stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped }
         let end = deadline(after: timeout)
         // Give the peer time to find its cluster first, so that a joining instance does not query the data source.
         if await !changes.wait(until: min(end, deadline(after: cluster.requestTimeout)), for: isFinished) {
             try Task.checkCancellation()
-            if case .idle = cluster.life.currentPhase {
+            if case .idle = cluster.lifecycle.currentPhase {
                 throw PeerCacheError(.notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
             }
             state.withLock { $0.urgentWaiters += 1 }
@@ -358,10 +358,10 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         guard !cluster.isObserver else {
             throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
-        try await cluster.life.waitUntilStarted()
+        try await cluster.lifecycle.waitUntilStarted()
         // If clocks differ, a value with a later stamp may have been loaded earlier. A second load gets a stamp above that one.
         var confirmationTime = Self.confirmNanoseconds
-        if try await loadForAll(within: &confirmationTime) { _ = try await loadForAll(within: &confirmationTime) }
+        if try await loadClusterWide(within: &confirmationTime) { _ = try await loadClusterWide(within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
             throw PeerCacheError(
                 .indeterminate,
@@ -372,7 +372,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Loads the value and waits until every instance has it or a newer one.
     /// - Parameter confirmationTime: The nanoseconds that the reload may still spend waiting for other instances.
     /// - Returns: Whether a value that another instance loaded has superseded this load's result.
-    private func loadForAll(within confirmationTime: inout Int64) async throws -> Bool {
+    private func loadClusterWide(within confirmationTime: inout Int64) async throws -> Bool {
         let number = state.withLock { $0.machine.reload() }
         defer { state.withLock { $0.machine.endReload() } }
         step()
@@ -390,7 +390,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
         // Also wait for the peer to join. While it is still searching, it does not know the instances that lack the value.
         let isEverywhere = await changes.wait(until: deadline) {
-            isStopped() || cluster.life.isRunning && state.withLock { $0.machine.isEverywhere(number) }
+            isStopped() || cluster.lifecycle.isRunning && state.withLock { $0.machine.isEverywhere(number) }
         }
         try Task.checkCancellation()
         guard isEverywhere, !isStopped() else {

@@ -18,7 +18,7 @@ package struct LockedKeys: Sendable {
     /// The state of a key at the time it was locked.
     package struct Entry: Sendable {
         /// The cached value. Its bytes are empty if no values were requested.
-        package var held: ByteCache.Entry?
+        package var cached: ByteCache.Entry?
         /// The key's version, which changes with every write and removal.
         package var version: Stamp
         /// The cluster's time when the key was read.
@@ -48,14 +48,14 @@ package struct LockedKeys: Sendable {
     /// The keys that each peer may have locked, including those of requests that got no reply.
     private var requested: [PeerID: Set<[UInt8]>] = [:]
     /// The monotonic time and the cluster's time before the first lock was requested.
-    private let began: (nanoseconds: Int64, stamp: Stamp)
+    private let start: (nanoseconds: Int64, stamp: Stamp)
     private var cluster: Cluster { cache.cluster }
 
     /// Whether a ``PlacementGate`` may have expired a lock early. The values may then not be a snapshot, so the caller must not use them.
     package var mayHaveExpiredEarly: Bool {
         guard lock.token != 0, cache.votes == nil else { return false }
         let gate = cache.writes.gate, timeout = gate.timeouts.withLock { $0.idle }
-        return ClusterClock.monotonicNanoseconds - began.nanoseconds >= timeout && gate.hasChanged(since: began.stamp)
+        return ClusterClock.monotonicNanoseconds - start.nanoseconds >= timeout && gate.hasChanged(since: start.stamp)
     }
 
     // MARK: Locking
@@ -71,7 +71,7 @@ package struct LockedKeys: Sendable {
     /// Locks and reads the keys. Returns nil, with no key locked, if an owner does not support locks.
     init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: Int64) async throws {
         self.cache = cache
-        began = (ClusterClock.monotonicNanoseconds, cache.cluster.now)
+        start = (ClusterClock.monotonicNanoseconds, cache.cluster.now)
         lock = KeyLock(token: mode == .unlocked ? 0 : KeyLock.makeToken(), isReadOnly: mode != .write, deadline: deadline)
         var isComplete = true
         do {
@@ -120,7 +120,7 @@ package struct LockedKeys: Sendable {
                         var found = versioned.found
                         if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) { found = nil }
                         entries[key.bytes] = Entry(
-                            held: found.map(ByteCache.Entry.init), version: versioned.latestKnownStamp, readAt: now,
+                            cached: found.map(ByteCache.Entry.init), version: versioned.latestKnownStamp, readAt: now,
                             valueBytesMax: reply.valueBytesMax, owner: owner)
                         bytes += versioned.found?.bytes.readableBytes ?? 0
                     }
@@ -155,7 +155,8 @@ package struct LockedKeys: Sendable {
         let now = cluster.now
         for case (let index, let found?) in values {
             entries[keys[index].bytes] = Entry(
-                held: ByteCache.Entry(found), version: found.stamp, readAt: now, valueBytesMax: cluster.valueBytesMax, source: found.source)
+                cached: ByteCache.Entry(found), version: found.stamp, readAt: now, valueBytesMax: cluster.valueBytesMax,
+                source: found.source)
         }
     }
 
@@ -186,7 +187,7 @@ package struct LockedKeys: Sendable {
         }
         for index in reply.omitted {
             switch await cache.fetch(batch.keys[index], from: owner, timeout: RequestTimeout(cluster.makeDeadline(at: lock.deadline))) {
-            case .held(let found): reply.values[index] = VersionedValue(found: found, latestKnownStamp: found.stamp)
+            case .found(let found): reply.values[index] = VersionedValue(found: found, latestKnownStamp: found.stamp)
             case .absent(let stamp): reply.values[index] = VersionedValue(found: nil, latestKnownStamp: stamp)
             case .refused, .unknown: return .retry
             }
@@ -205,7 +206,7 @@ package struct LockedKeys: Sendable {
     package func countReads() { for (key, entry) in entries { cache.count(cache.key(key), entry.source) } }
 
     /// Releases the remaining locks without waiting for a reply, because a lock also ends when its lease expires or its connection closes.
-    /// - Parameter kept: The keys to leave locked, because their writes will release them.
+    /// - Parameter storedHash: The keys to leave locked, because their writes will release them.
     package func release(except retained: Set<[UInt8]> = []) {
         for (owner, keys) in requested { release(keys.subtracting(retained).map(cache.key), at: owner) }
     }
@@ -229,7 +230,7 @@ package struct LockedKeys: Sendable {
     ///   then calls ``writeWithoutLock(_:to:)``.
     /// - Throws: `.indeterminate` if the lock of a strict cache has expired, or the errors of any write.
     package func writeIfLocked(_ change: ByteCache.Change, to bytes: [UInt8], isOverwrite: Bool = false) async throws -> Bool {
-        guard var entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.held != nil) else {
+        guard var entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.cached != nil) else {
             return true
         }
         let key = cache.key(bytes)
@@ -255,12 +256,12 @@ package struct LockedKeys: Sendable {
     /// This can wait for a takeover, which waits for the locks at other peers. So call it only after writing all keys that are still locked.
     /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
     package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
-        guard let entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.held != nil) else {
+        guard let entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.cached != nil) else {
             return
         }
         func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
             // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
-            if found?.stamp == entry.held?.stamp { return (.write(content, preserving: preserved), true) }
+            if found?.stamp == entry.cached?.stamp { return (.write(content, preserving: preserved), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
             // If the new value was to inherit the old one's expiry, it has expired too and is not written.
             return (preserved.isEmpty ? .write(content) : .keep, true)
@@ -284,7 +285,7 @@ package struct LockedKeys: Sendable {
     }
 
     private func hasExpired(_ entry: Entry) -> Bool {
-        guard let ttl = entry.held?.ttl else { return false }
+        guard let ttl = entry.cached?.ttl else { return false }
         let elapsed = Int64(cluster.milliseconds) - Int64(entry.readAt.milliseconds)
         // The time to live was measured at the owner, slightly before `readAt`.
         return Duration.milliseconds(elapsed + Int64(Tick.milliseconds)) >= ttl
@@ -297,7 +298,7 @@ package struct LockedKeys: Sendable {
         let deadline = cluster.makeDeadline(at: writeDeadline)
         if owner == cluster.me {
             await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
-            guard let merged = key.withView({ cache.owner.inheritAttributes(content, keeping: preserved, of: $0, seen: version) }) else {
+            guard let merged = key.withView({ cache.owner.inheritAttributes(content, preserving: preserved, of: $0, seen: version) }) else {
                 return false
             }
             let versioned = VersionedValue(found: nil, latestKnownStamp: version, updateLock: lock.token)
@@ -306,7 +307,7 @@ package struct LockedKeys: Sendable {
             ).status
             return status == .ok || status == .superseded
         }
-        let request = Request.compareAndSet(begun: cluster.now, expected: version, updateLock: lock.token, preserving: preserved)
+        let request = Request.compareAndSet(start: cluster.now, expected: version, updateLock: lock.token, preserving: preserved)
         switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline)) {
         case .written(let stamp, _): PrimaryBackupCache(cache: cache).acknowledged(key, stamp, by: owner)
         case .superseded(let stamp): cache.dropNear(key, below: stamp)

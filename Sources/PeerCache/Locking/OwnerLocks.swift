@@ -40,6 +40,6 @@ struct OwnerLocks {
     /// Whether this peer serves the key, no transaction is about to write it, and it has not been written since `stamp`.
     func isUnchanged(_ key: HashedKey, since stamp: Stamp) -> Bool {
         // The lock is checked first, because a transaction releases it after its write.
-        cache.replicator.isServing(key.hash) && !cache.updateQueue.blocksRead(of: key.bytes) && cache.guardStamp(key) <= stamp
+        cache.replicator.isServing(key.hash) && !cache.updateQueue.blocksRead(of: key.bytes) && cache.knownStamp(key) <= stamp
     }
 }

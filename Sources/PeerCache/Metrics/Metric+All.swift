@@ -142,7 +142,7 @@ extension Metric {
         },
         region("region_reached", "1 if the other region acknowledges writes, otherwise 0") { $0.isReachable ? 1 : 0 },
         region("region_behind_seconds", "Age of the oldest write that the other region has not acknowledged") {
-            Double($0.behind) / 1_000
+            Double($0.lag) / 1_000
         },
         region("region_waiting_keys", "Keys queued for the other region") { Double($0.waiting) },
         peer(

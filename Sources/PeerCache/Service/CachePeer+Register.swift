@@ -12,7 +12,7 @@ extension CachePeer {
             do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { problem = error }
         }
         // On a peer without a network, a primary-backup cache gives the guarantees of a strict one.
-        let votes = problem == nil && !cluster.life.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
+        let votes = problem == nil && !cluster.lifecycle.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
         let secret = hashKey.hashSecret(cache: name)
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
             var definition = CacheDefinition(name: name, options: options, types: types, secret: secret, metrics: metrics.cache(name))
@@ -56,7 +56,7 @@ extension CachePeer {
     /// Validates the options, registers the cache in the store, and returns its index there.
     private func registerInStore(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
         try options.validate(cache: name)
-        if let scheme = options.scheme, !cluster.life.isAlone { try check(scheme, cache: name) }
+        if let scheme = options.scheme, !cluster.lifecycle.isAlone { try check(scheme, cache: name) }
         guard options.tier != true || configuration.tier != nil else {
             throw PeerCacheError(
                 .invalidConfiguration, "cache \"\(name)\": tier is true, but the peer has no tier; set `tier` in its configuration")

@@ -23,7 +23,7 @@ extension Settings {
     package func warnOfUnknownVariables(in environment: [String: String]) {
         let known = Self.names.map(Self.variable)
         for (variable, value) in environment.sorted(by: { $0.key < $1.key }) where !known.contains(variable) {
-            guard Self.normalized(variable).starts(with: "PEERCACHE"), !Self.hasOtherPurpose(variable, value) else { continue }
+            guard Self.normalized(variable).starts(with: "PEERCACHE"), !Self.isUnrelated(variable, value) else { continue }
             let artifacts = SettingText.artifacts(in: variable).joined(separator: " and ")
             let cause = artifacts.isEmpty ? "" : ", whose name contains \(artifacts)"
             let suggestion = Self.closest(to: variable, in: known).map { "; did you mean \($0)?" } ?? ""
@@ -43,7 +43,7 @@ extension Settings {
         }
     }
 
-    private static func hasOtherPurpose(_ variable: String, _ value: String) -> Bool {
+    private static func isUnrelated(_ variable: String, _ value: String) -> Bool {
         // Kubernetes injects these for every service whose name begins with "peercache".
         if variable.contains(/_SERVICE_(HOST$|PORT)|_PORT_[0-9]+_(TCP|UDP|SCTP)/) { return true }
         if variable.hasSuffix("_PORT"), value.prefixMatch(of: /(tcp|udp|sctp):/) != nil { return true }

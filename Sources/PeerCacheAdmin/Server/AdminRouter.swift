@@ -6,7 +6,7 @@ internal import PeerCacheTransport
 /// Routes the requests that ``AdminServer`` receives to the probes, the metrics and the admin pages.
 struct AdminRouter: Sendable {
     let source: any AdminDataSource
-    let gate: AdminAccessControl
+    let accessControl: AdminAccessControl
 
     func respond(_ request: AdminRequest) async -> AdminResponse {
         let isReading = request.method == .GET || request.method == .HEAD
@@ -15,7 +15,7 @@ struct AdminRouter: Sendable {
         if isReading, request.path == "/readyz" {
             return source.isReady ? .text(.ok, "ready") : .text(.serviceUnavailable, "not ready")
         }
-        if let refusal = gate.rejection(of: request) { return refusal }
+        if let refusal = accessControl.rejection(of: request) { return refusal }
         guard isReading || (request.method == .POST && request.path == "/key") else {
             return .text(.methodNotAllowed, "Use GET.", headers: [("Allow", request.path == "/key" ? "GET, HEAD, POST" : "GET, HEAD")])
         }

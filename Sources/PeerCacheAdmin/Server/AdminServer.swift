@@ -23,14 +23,14 @@ package final class AdminServer: Sendable {
         var isStopped = false
     }
     private let state = Lock(State())
-    private let site: AdminRouter
+    private let router: AdminRouter
     /// The server has its own task owner so that probes are answered even if the peer is overloaded. The limit exceeds `connectionsMax`
     /// because a client may disconnect while its task is still running.
     private let tasks = TaskOwner(countMax: 16 * connectionsMax)
 
     /// - Parameter token: The token that requests must present, except for the probes.
     package init(source: any AdminDataSource, token: String?) {
-        site = AdminRouter(source: source, gate: AdminAccessControl(token: token))
+        router = AdminRouter(source: source, accessControl: AdminAccessControl(token: token))
     }
 
     /// The port on which the server is listening, or nil if it is not listening.
@@ -95,7 +95,7 @@ package final class AdminServer: Sendable {
     fileprivate func handleRequest(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
         state.withLock { _ = $0.responding.insert(ObjectIdentifier(channel)) }
         // The task runs off the event loops, so that it does not delay cache requests.
-        let started = tasks.start { [site] in send(await site.respond(request)) }
+        let started = tasks.start { [router] in send(await router.respond(request)) }
         if started == nil { send(.text(.serviceUnavailable, "Too many requests are in progress.")) }
     }
 

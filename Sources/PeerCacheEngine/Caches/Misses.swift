@@ -37,11 +37,11 @@ extension UntypedCache {
     /// Records a miss by a local caller.
     /// - Parameters:
     ///   - source: Either `loaded` or `absent`.
-    ///   - reported: The reason given by the owner or the codec. If `nil`, it comes from the local store or from the ``trail``.
+    ///   - reported: The reason given by the owner or the codec. If `nil`, it comes from the local store or from the ``history``.
     func recordMiss(_ key: HashedKey, _ source: ValueSource, _ reported: WireMiss?) {
-        let reason = reported ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : trail.lastMiss(key.hash))
+        let reason = reported ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : history.lastMiss(key.hash))
         counters.add(reason?.counter ?? .missedUntold)
-        trail.record(key.hash, source, reason)
+        history.record(key.hash, source, reason)
     }
 
     /// Returns the key's local metadata, for `explain` and for checking sampled near-cache hits.
@@ -65,7 +65,7 @@ final class LostSlotTracker: Sendable {
         /// The placements that were in effect just before peers died, oldest first.
         var placements: [(before: Placement, until: UInt64)] = []
 
-        mutating func forget(now: UInt64) {
+        mutating func removeExpired(now: UInt64) {
             placements.removeAll { $0.until <= now }
             dead = placements.isEmpty ? [:] : dead.filter { $0.value > now }
         }
@@ -83,7 +83,7 @@ final class LostSlotTracker: Sendable {
         if newlyDead.isEmpty { return }
         let until = now + Self.rememberedMilliseconds
         state.withLock { state in
-            state.forget(now: now)
+            state.removeExpired(now: now)
             for peer in newlyDead { state.dead[peer] = until }
             state.placements.append((before.placement, until))
             if state.placements.count > Self.placementsMax { state.placements.removeFirst() }
@@ -94,7 +94,7 @@ final class LostSlotTracker: Sendable {
     func covers(_ slot: Slot, copies: Int, now: UInt64) -> Bool {
         state.withLock { state in
             if state.placements.isEmpty { return false }
-            state.forget(now: now)
+            state.removeExpired(now: now)
             return state.placements.contains { placement in
                 let replicaIDs = placement.before.peers(of: slot, copies: copies)
                 return !replicaIDs.isEmpty && replicaIDs.allSatisfy { state.dead[$0] != nil }

@@ -70,7 +70,7 @@ extension UntypedCache {
     /// Returns the key's latest known stamp, which is the stamp of its entry, or the eviction watermark if it has none.
     package func latestKnownStamp(_ key: KeyView) -> Stamp { store.latestKnownStamp(id(key.hash), key.bytes.bytes) }
 
-    package func guardStamp(_ key: HashedKey) -> Stamp { key.withView(latestKnownStamp) }
+    package func knownStamp(_ key: HashedKey) -> Stamp { key.withView(latestKnownStamp) }
 
     /// Returns the value's source version, or 0 if the cache is not versioned.
     package func version(of found: FoundValue) -> UInt64 {
@@ -132,7 +132,7 @@ extension UntypedCache {
     // MARK: Local near cache
 
     /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
-    package func nearToken(_ hash: UInt64) -> NearStore.Token? { keepsNear ? near.token(hash: hash, cache: index.value) : nil }
+    package func nearToken(_ hash: UInt64) -> NearStore.Token? { usesNear ? near.token(hash: hash, cache: index.value) : nil }
 
     /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older ones from now on. `nil` drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
@@ -140,7 +140,7 @@ extension UntypedCache {
     }
 
     package func dropNear(_ key: KeyView, below stamp: Stamp) {
-        guard keepsNear else { return }
+        guard usesNear else { return }
         _ = near.invalidate(hash: key.hash, cache: index.value, key: key.bytes, upTo: stamp)
     }
 
@@ -155,7 +155,7 @@ extension UntypedCache {
     /// Registers `other` as a reader that may keep the key's value, as of `stamp`, in its near cache.
     /// - Returns: The invalidation sequence number for the response, or 0 if the value must not be near-cached.
     private func registerReader(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
-        guard keepsNear, scheme != nil || replicator.isServing(hash) else { return 0 }
+        guard usesNear, scheme != nil || replicator.isServing(hash) else { return 0 }
         return coherence.registerReader(hash, stamp, with: other, nearFor: options.effectiveNearFor)
     }
 
@@ -182,7 +182,7 @@ extension UntypedCache {
     /// Registers a reader for a value that was already read without the store's lock. Returns 0 if the value has since been replaced.
     func share(_ key: HashedKey, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         let number = registerReader(key.hash, stamp, with: other)
-        return guardStamp(key) == stamp ? number : 0
+        return knownStamp(key) == stamp ? number : 0
     }
 
     /// Registers a reader for the result of a load. Returns 0 if the result was not stored or has since been replaced.

@@ -25,7 +25,7 @@ package final class UntypedCache: Sendable {
     /// The error that every operation throws if the cache's registration was invalid.
     package let failure: (any Error)?
     /// Whether the near cache is used. It is off after a failed registration, because the entries under that index have another type.
-    package let keepsNear: Bool
+    package let usesNear: Bool
     /// Whether values are mutable objects, in which case each reader gets its own instance.
     package let copiesObjects: Bool
     /// The slots on which this peer votes if the cache is strict, or `nil` for a primary-backup cache.
@@ -34,7 +34,7 @@ package final class UntypedCache: Sendable {
     /// Counts failed operations by error code. See ``recordFailure(_:)``.
     package let errors = StripedCounters<ErrorKind>()
     package let metrics: CacheMetrics
-    package let trail = ReadHistory()
+    package let history = ReadHistory()
     let sampler: NearSampler
     /// The stale window: the number of ticks for which a value is kept after it expires.
     package let staleWindow: UInt32
@@ -77,7 +77,7 @@ package final class UntypedCache: Sendable {
         (types, typeFingerprint, secret) = (definition.types, definition.types.fingerprint, definition.secret)
         (loader, failure, votes, metrics) = (definition.loader, definition.failure, definition.votes, definition.metrics)
         (backingStore, observers, hasLaggingSource) = (definition.backingStore, definition.observers, definition.hasLaggingSource)
-        keepsNear = failure == nil && options.effectiveNearFor > .zero
+        usesNear = failure == nil && options.effectiveNearFor > .zero
         copiesObjects = types.hasObjects && !options.sharesObjects
         staleWindow = options.staleWindowTicks
         refreshPoint = loader == nil ? nil : options.refreshAt.map { RefreshPoint($0) }
@@ -144,7 +144,7 @@ package final class UntypedCache: Sendable {
         case .peer, .fallback: counters.add(.peerHits)
         case .loaded, .absent, .near: return recordMiss(key, source, reason)
         }
-        trail.record(key.hash, source)
+        history.record(key.hash, source)
     }
 
     /// Called every 100 ms.
@@ -176,9 +176,9 @@ extension UntypedCache {
     @discardableResult
     package func prepare() async throws -> Int64 {
         if let failure { throw failure }
-        if cluster.life.isRunning { return .max }
+        if cluster.lifecycle.isRunning { return .max }
         let deadline = cluster.makeDeadline().nanoseconds
-        try await cluster.life.waitUntilStarted()
+        try await cluster.lifecycle.waitUntilStarted()
         // A peer that has only just started needs a few round trips to take over the key's slot.
         return max(deadline, ClusterClock.monotonicNanoseconds + 100_000_000)
     }

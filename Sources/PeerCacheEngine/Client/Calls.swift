@@ -5,7 +5,7 @@ extension UntypedCache {
     }
 
     package enum Fetched {
-        case held(FoundValue)
+        case found(FoundValue)
         /// The peer has no value. The stamp is the highest with which it evicted or removed the key.
         case absent(Stamp)
         /// The peer will never send the value, for example because its cache of that name has different types.
@@ -24,7 +24,7 @@ extension UntypedCache {
         switch await cluster.call(
             replica, message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes), timeout: timeout)
         {
-        case .value(let found, _, _) where cluster.clock.accepts(found.stamp): .held(found)
+        case .value(let found, _, _) where cluster.clock.accepts(found.stamp): .found(found)
         case .absent(let known, _) where cluster.clock.accepts(known): .absent(known)
         case .noLoader, .rejected(.incompatible), .rejected(.valueTooLarge): .refused
         default: .unknown

@@ -31,7 +31,7 @@ extension UntypedCache {
     }
 
     /// Reads a key without loading it. The result is not near-cached, because owners do not register such readers for invalidations.
-    package func readHeld(_ key: HashedKey) async throws -> FoundValue? {
+    package func readStored(_ key: HashedKey) async throws -> FoundValue? {
         let found = try await readCachedUncounted(key)
         count(key, found?.source ?? .absent)
         return found
@@ -57,7 +57,7 @@ extension UntypedCache {
             guard let value = outcome.value, isInvalidated(value, of: key, by: fence) else { return outcome }
             if case .lease(let lease) = outcome { _ = await end(lease, of: key, .abandoned) }
         }
-        trail.record(key.hash, .absent)
+        history.record(key.hash, .absent)
         return try await loadLocally(key, callerCanLoad: callerCanLoad)
     }
 
@@ -76,7 +76,7 @@ extension UntypedCache {
             counters.add(.sets)
             let mark = pendingRemovals.sequenceNumber
             let written = try await consistency.write(.value(value, ttl: ttl, isFill: false, tags: tags), to: key)
-            pendingRemovals.forget(key, of: self, upTo: mark)
+            pendingRemovals.discard(key, of: self, upTo: mark)
             return written
         } catch let error as any CodedError where error.kind == .valueTooLarge {
             _ = try await Deadline.limit(to: deadline) { try await consistency.write(removal(by: value), to: key) }
@@ -87,7 +87,7 @@ extension UntypedCache {
     package func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> WriteReceipt {
         counters.add(.removes)
         let mark = pendingRemovals.sequenceNumber, written = try await consistency.write(.tombstone(version: version), to: key)
-        pendingRemovals.forget(key, of: self, upTo: mark)
+        pendingRemovals.discard(key, of: self, upTo: mark)
         return written
     }
 }
@@ -112,14 +112,14 @@ package struct KeyClient {
     ) async throws -> Result {
         let timeout = cluster.defaultTimeout.nanoseconds
         var now = ClusterClock.monotonicNanoseconds
-        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit), event = CallerOperation.Event.begins
+        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit), event = CallerOperation.Event.started
         let deadline = cluster.makeDeadline(at: operation.deadline)
         var digest: UInt64 = 0, problem: (any Error)?
         while true {
             let routing = cluster.routing, owner = routing.owner(hash)
             let step = operation.next(after: event, owner: owner, now: now)
             switch step {
-            case .ask, .askReplicas, .load:
+            case .send, .readReplicas, .load:
                 digest = routing.digest
                 do {
                     switch try await attempt(step, routing, deadline) {
@@ -179,16 +179,16 @@ extension PrimaryBackupCache {
         let kind = CallerOperation.Kind.read(loads: cache.loader != nil || callerCanLoad, waitsForOwner: !callerCanLoad && requiresResponse)
         return try await client.run(kind, key.hash) { step, routing, deadline -> KeyClient.Attempt<ReadOutcome> in
             switch step {
-            case .ask(let owner) where owner == routing.me: return try await readAsOwner(key, callerCanLoad: callerCanLoad)
-            case .ask(let owner): return try await read(key, at: owner, routing, callerCanLoad: callerCanLoad, deadline)
-            case .askReplicas(let unresponsive):
+            case .send(let owner) where owner == routing.me: return try await readAsOwner(key, callerCanLoad: callerCanLoad)
+            case .send(let owner): return try await read(key, at: owner, routing, callerCanLoad: callerCanLoad, deadline)
+            case .readReplicas(let unresponsive):
                 if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
                     return .done(.found(found))
                 }
                 return .failed(.missedAtReplicas(isReached: cluster.isRecentlyConnected(unresponsive)))
             case .load, .wait, .fail:
                 if cluster.isObserver, cache.loader == nil, !callerCanLoad, routing.placement.isEmpty { throw client.noOwnerError }
-                cache.trail.record(key.hash, .absent, .ownerLost)
+                cache.history.record(key.hash, .absent, .ownerLost)
                 if !callerCanLoad { try checkAnswered() }
                 return .done(try await loadLocally(key, callerCanLoad: callerCanLoad))
             }
@@ -206,7 +206,7 @@ extension PrimaryBackupCache {
 
     /// Reads a key that this peer owns.
     private func readAsOwner(_ key: HashedKey, callerCanLoad: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
-        switch cache.owner.read(key.hash, cluster.routing, callerCanLoad: callerCanLoad, lookUp: { cache.owner.held(key) }) {
+        switch cache.owner.read(key.hash, cluster.routing, callerCanLoad: callerCanLoad, lookUp: { cache.owner.storedValue(key) }) {
         case .found(let found): return .done(.found(found))
         case .absent: return .done(.found(nil))
         case .takingOver:
@@ -230,12 +230,12 @@ extension PrimaryBackupCache {
         // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
         var callTimeout = cache.remoteLoadTimeout
         if loader == .owner { callTimeout.silenceDeadline = deadline.nanoseconds }
-        let message = cache.message(.get(loadedBy: loader, keepsNear: cache.keepsNear), key: key.bytes)
+        let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
-        cache.trail.record(key.hash, ifMissed: response)
+        cache.history.record(key.hash, ifMissed: response)
         switch response {
         case .value(var found, let nearNumber, _):
-            found.isCacheable = cache.keepsNear && cache.coherence.mayCache(nearNumber, from: owner)
+            found.isCacheable = cache.usesNear && cache.coherence.mayCache(nearNumber, from: owner)
             return .done(.found(found))
         case .absent: return .done(.found(nil))
         case .load(let number, let old, let miss):
@@ -254,11 +254,11 @@ extension PrimaryBackupCache {
         try await client.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
             step, routing, deadline -> KeyClient.Attempt<FoundValue?> in
             switch step {
-            case .ask(let owner) where owner == routing.me:
+            case .send(let owner) where owner == routing.me:
                 guard let versioned = await cache.owner.readForUpdate(at: key) else { return notServing() }
                 return .done(versioned.found)
-            case .ask(let owner): return try await readHeld(key, at: owner, routing, deadline)
-            case .askReplicas(let unresponsive):
+            case .send(let owner): return try await readStored(key, at: owner, routing, deadline)
+            case .readReplicas(let unresponsive):
                 if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
                     return .done(found)
                 }
@@ -272,7 +272,7 @@ extension PrimaryBackupCache {
         }
     }
 
-    private func readHeld(
+    private func readStored(
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<FoundValue?> {
         let message = cache.message(.readForUpdate(isReadOnly: true, wantsUpdateLock: false), key: key.bytes)
@@ -349,7 +349,7 @@ extension PrimaryBackupCache {
     /// - Parameter written: The stamp of a journaled write to replay, which removes only older entries, or `nil` for an ordinary write.
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
-            guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
+            guard case .send(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
             guard owner == routing.me else {
                 if written == nil { cache.dropNear(key, below: nil) }
                 return try await write(content, to: key, olderThan: written, at: owner, routing, deadline)
@@ -365,18 +365,18 @@ extension PrimaryBackupCache {
     ) async throws -> KeyClient.Attempt<WriteReceipt> {
         if cache.replicator.lease.isCutOff(from: owner) { return notServing() }
         let response = await cache.writes.fence.attempt(at: cluster.clock) { start, fence in
-            let request = written.map { Request.removeOlder(than: $0) } ?? .write(begun: start, fence: fence, keepsNear: cache.keepsNear)
+            let request = written.map { Request.removeOlder(than: $0) } ?? .write(start: start, fence: fence, usesNear: cache.usesNear)
             return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline))
         }
         switch response {
         case .written(let stamp, let nearNumber):
             if written == nil { acknowledged(key, stamp, by: owner) }
-            return .done(WriteReceipt(stamp: stamp, isCacheable: cache.keepsNear && cache.coherence.mayCache(nearNumber, from: owner)))
+            return .done(WriteReceipt(stamp: stamp, isCacheable: cache.usesNear && cache.coherence.mayCache(nearNumber, from: owner)))
         case .superseded(let stamp):
             cache.dropNear(key, below: stamp)
             return .done(WriteReceipt(stamp: stamp, isCacheable: false))
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), notServingError)
-        case .rejected(.tooLate): return .failed(.tooLate, tooLate(for: owner))
+        case .rejected(.tooLate): return .failed(.tooLate, expiredError(for: owner))
         case .timedOut: throw cache.owner.unacknowledgedError
         default: return try unanswered(response, by: owner, mayHaveWritten: true)
         }
@@ -422,7 +422,7 @@ extension PrimaryBackupCache {
         return .failed(.unanswered(reason, mayHaveWritten: mayHaveWritten), error)
     }
 
-    private func tooLate(for owner: PeerID) -> EngineError {
+    private func expiredError(for owner: PeerID) -> EngineError {
         EngineError(
             .peerUnreachable,
             "The key's owner (peer \(owner)) read the request after requestTimeout (\(cluster.requestTimeout)) had passed, or the clocks "
@@ -437,7 +437,7 @@ extension PrimaryBackupCache {
         guard cache.replicator.lease.hasLapsed else {
             return .failed(.refused(isAgreed: true), cache.replicator.lease.allowsWrites ? notServingError : error)
         }
-        return .failed(canLoad || !cluster.life.hasJoined ? .notAuthoritative : .refused(isAgreed: true), error)
+        return .failed(canLoad || !cluster.lifecycle.hasJoined ? .notAuthoritative : .refused(isAgreed: true), error)
     }
 
     package var notServingError: EngineError {

@@ -56,7 +56,7 @@ extension PrimaryBackupCache {
         if cache.options.scheme != nil { throw cache.updateUnsupportedError }
         var wantsLock = false
         return try await client.run(.update, key.hash) { step, routing, deadline -> KeyClient.Attempt<Result> in
-            guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
+            guard case .send(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
             let attempt =
                 owner == routing.me
                 ? try await updateAsOwner(key, deadline, wantsUpdateLock: wantsLock, decide)
@@ -78,7 +78,7 @@ extension PrimaryBackupCache {
         let (change, result) = try decide(versioned.found)
         guard case .write(let content, let preserved) = change else { return .done(result) }
         let completed = key.withView {
-            cache.owner.inheritAttributes(content, keeping: preserved, of: $0, seen: versioned.latestKnownStamp)
+            cache.owner.inheritAttributes(content, preserving: preserved, of: $0, seen: versioned.latestKnownStamp)
         }
         guard let completed else { return conflict() }
         switch try await cache.owner.write(KeyOwner.Write(content: completed, versionedValue: versioned), to: key, deadline: deadline).step
@@ -109,7 +109,7 @@ extension PrimaryBackupCache {
         guard case .write(let content, let preserved) = change else { return .done(result) }
         isWritten = true
         let request = Request.compareAndSet(
-            begun: cluster.now, expected: versioned.latestKnownStamp, updateLock: versioned.updateLock, preserving: preserved)
+            start: cluster.now, expected: versioned.latestKnownStamp, updateLock: versioned.updateLock, preserving: preserved)
         switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline)) {
         case .written(let stamp, _): acknowledged(key, stamp, by: owner)
         case .superseded(let stamp): cache.dropNear(key, below: stamp)

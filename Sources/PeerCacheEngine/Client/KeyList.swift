@@ -36,7 +36,7 @@ package struct KeyList: Sendable {
     @discardableResult
     package mutating func insert(_ key: UnsafeRawBufferPointer) -> Int {
         let hash = secret.hash(key)
-        let position = place(hash) { index in hashes[index] == hash && bytes[self[index]].elementsEqual(key) }
+        let position = probe(hash) { index in hashes[index] == hash && bytes[self[index]].elementsEqual(key) }
         guard table[position] == 0 else { return table[position] - 1 }
         WireKeys.append(key, to: &bytes)
         hashes.append(hash)
@@ -44,12 +44,12 @@ package struct KeyList: Sendable {
         table[position] = count
         guard 2 * count > table.count else { return count - 1 }
         table = Array(repeating: 0, count: 2 * table.count)
-        for (index, hash) in hashes.enumerated() { table[self.place(hash) { _ in false }] = index + 1 }
+        for (index, hash) in hashes.enumerated() { table[self.probe(hash) { _ in false }] = index + 1 }
         return count - 1
     }
 
     /// Returns the table position of the key for which `isKey` is true, or the empty position at which probing stopped.
-    private func place(_ hash: UInt64, isKey: (Int) -> Bool) -> Int {
+    private func probe(_ hash: UInt64, isKey: (Int) -> Bool) -> Int {
         var position = Int(truncatingIfNeeded: hash) & (table.count - 1)
         while table[position] != 0, !isKey(table[position] - 1) { position = (position + 1) & (table.count - 1) }
         return position

@@ -59,23 +59,23 @@ extension PrimaryBackupCache {
         let owner: PeerID
         /// The indices of the keys in the caller's list.
         var indices: [Int] = []
-        private var asked = 0
+        private var sentCount = 0
 
         init(owner: PeerID) { self.owner = owner }
 
         /// Returns the next batch, or `nil` if all keys have been requested.
         mutating func next(_ keys: KeyList) -> Batch? {
-            guard asked < indices.count else { return nil }
-            var batch = Batch(), end = asked
-            let last = min(indices.count, asked + WireLimits.keysMax)
+            guard sentCount < indices.count else { return nil }
+            var batch = Batch(), end = sentCount
+            let last = min(indices.count, sentCount + WireLimits.keysMax)
             keys.bytes.withUnsafeBytes { bytes in
                 while end < last, batch.keys.count + keys.wireRange(indices[end]).count <= PrimaryBackupCache.batchBytesMax {
                     batch.keys.append(contentsOf: bytes[keys.wireRange(indices[end])])
                     end += 1
                 }
             }
-            batch.indices = indices[asked..<end]
-            asked = end
+            batch.indices = indices[sentCount..<end]
+            sentCount = end
             return batch
         }
     }
@@ -95,25 +95,25 @@ extension PrimaryBackupCache {
 
     private enum PartialResult: Sendable {
         /// - Parameter requestIndex: The index of the ``OwnerRequests`` that the batch belongs to.
-        case answer(Response, Batch, requestIndex: Int)
+        case response(Response, Batch, requestIndex: Int)
         case own([(Int, FoundValue?)])
     }
 
     package func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         var results = [BatchResult](repeating: .unresolved, count: keys.count)
-        let tokens = cache.keepsNear ? keys.hashes.map(cache.nearToken) : nil
+        let tokens = cache.usesNear ? keys.hashes.map(cache.nearToken) : nil
         var requests: [OwnerRequests] = []
         let missing = partitionByOwner(keys, tokens, &requests, &results)
         if requests.count == 1, missing.isEmpty {
             while let batch = requests[0].next(keys) {
-                applyResponse(try await ask(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &results)
+                applyResponse(try await send(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &results)
             }
         } else if !requests.isEmpty || !missing.isEmpty {
             try await withThrowingTaskGroup(of: PartialResult.self) { group in
                 func sendNext(_ requestIndex: Int, _ group: inout ThrowingTaskGroup<PartialResult, any Error>) {
                     guard let batch = requests[requestIndex].next(keys) else { return }
                     let owner = requests[requestIndex].owner
-                    group.addTask { .answer(try await ask(batch, of: owner), batch, requestIndex: requestIndex) }
+                    group.addTask { .response(try await send(batch, of: owner), batch, requestIndex: requestIndex) }
                 }
                 for requestIndex in requests.indices { sendNext(requestIndex, &group) }
                 if !missing.isEmpty {
@@ -123,7 +123,7 @@ extension PrimaryBackupCache {
                 }
                 while let part = try await group.next() {
                     switch part {
-                    case .answer(let response, let batch, let requestIndex):
+                    case .response(let response, let batch, let requestIndex):
                         applyResponse(response, batch, &requests[requestIndex], keys, tokens, &results)
                         sendNext(requestIndex, &group)
                     case .own(let found):
@@ -177,7 +177,7 @@ extension PrimaryBackupCache {
         for (offset, index) in own.enumerated() {
             if offset % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[offset...].prefix(ByteStore.prefetchBatchSize)) }
             let key = keys.key(index)
-            if case .found(let found) = owner.read(key.hash, routing, lookUp: { owner.held(key) }) {
+            if case .found(let found) = owner.read(key.hash, routing, lookUp: { owner.storedValue(key) }) {
                 results[index] = tokens.map { .cacheable(BatchValue(found, key, $0[index])) } ?? .bytes(found.bytes)
             } else {
                 missing.append(Missing(index: index, key: key))
@@ -189,10 +189,10 @@ extension PrimaryBackupCache {
 
     /// Sends one request. If the response has no values, its keys are read one by one.
     /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
-    private func ask(_ batch: Batch, of owner: PeerID) async throws -> Response {
+    private func send(_ batch: Batch, of owner: PeerID) async throws -> Response {
         var callTimeout = cache.remoteLoadTimeout
         if cache.loader == nil { callTimeout.silenceDeadline = cluster.makeDeadline().nanoseconds }
-        let message = cache.message(.getMany(keepsNear: cache.keepsNear), body: batch.keys)
+        let message = cache.message(.getMany(usesNear: cache.usesNear), body: batch.keys)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
         switch response {
         case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled), .unanswered(.overloaded):
@@ -206,7 +206,7 @@ extension PrimaryBackupCache {
         _ results: inout [BatchResult]
     ) {
         guard case .values(let block, let nearNumber) = response else { return }
-        let isCacheable = cache.keepsNear && cache.coherence.mayCache(nearNumber, from: requests.owner)
+        let isCacheable = cache.usesNear && cache.coherence.mayCache(nearNumber, from: requests.owner)
 
         var hits = 0, misses = 0, isUnloaded = false
         block.withUnsafeReadableBytes { bytes in

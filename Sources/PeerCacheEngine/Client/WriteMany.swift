@@ -118,7 +118,7 @@ extension UntypedCache {
             // Journal the write, because a replica may have missed it, and this peer may be partitioned before that is repaired.
             if !stored.others.isEmpty { writes.journal.record(key, of: self, stored.stamp, at: cluster.me) }
             for replica in stored.others where !replicaIDs.contains(replica) { replicaIDs.append(replica) }
-            pendingRemovals.forget(key, of: self, upTo: mark)
+            pendingRemovals.discard(key, of: self, upTo: mark)
             counters.add(content.isRemoval ? .removes : .sets)
         }
         _ = await waitForReplicas(replicaIDs)
@@ -158,7 +158,7 @@ extension UntypedCache {
             }
             let mark = pendingRemovals.sequenceNumber
             let response = await writes.fence.attempt(at: cluster.clock) { start, fence in
-                let request = Request.writeMany(begun: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
+                let request = Request.writeMany(start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
                 return await cluster.call(owner, message(request, body: bytes), timeout: callTimeout)
             }
             guard case .writtenMany(let skipped, let firstStamp) = response, skipped.readableBytes == count else {
@@ -177,7 +177,7 @@ extension UntypedCache {
                 // The batch's first stamp is at or below this write's stamp, and above the key's previous entry.
                 PrimaryBackupCache(cache: self).acknowledged(key, firstStamp, by: owner)
                 dropNear(key, below: nil)
-                pendingRemovals.forget(key, of: self, upTo: mark)
+                pendingRemovals.discard(key, of: self, upTo: mark)
                 counters.add(isRemoval ? .removes : .sets)
             }
             rest = rest.dropFirst(count)

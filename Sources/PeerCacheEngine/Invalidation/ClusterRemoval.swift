@@ -44,7 +44,7 @@ struct ClusterRemoval: Sendable {
             let attempt = makeAttempt(stamp: rounds.stamp, deadline: deadline)
             if rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement) { await applyLocally(attempt) }
             let remaining = attempt.members.filter { rounds.isWaiting(for: $0.id) }
-            for member in await Self.ask(remaining, { await send(attempt, $0) }) { rounds.acknowledge(by: member) }
+            for member in await Self.sendToAll(remaining, { await send(attempt, $0) }) { rounds.acknowledge(by: member) }
             switch rounds.end(placement: cluster.routing.digest, mint: { cluster.mint(above: .zero) }) {
             case .done: return rounds.stamp
             case .restamped: continue
@@ -64,7 +64,7 @@ struct ClusterRemoval: Sendable {
     /// Reads all members' clocks, and returns whether all responded. It uses at most half of the time, leaving the rest for the removal.
     private func readClocks() async -> Bool {
         let now = ClusterClock.monotonicNanoseconds, attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
-        let responders = await Self.ask(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
+        let responders = await Self.sendToAll(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
         return responders.count == attempt.members.count
     }
 
@@ -75,7 +75,8 @@ struct ClusterRemoval: Sendable {
     }
 
     /// Asks the members concurrently, and returns those for which the request succeeded.
-    private static func ask(_ members: [MemberRecord], _ request: @escaping @Sendable (MemberRecord) async -> Bool) async -> [PeerID] {
+    private static func sendToAll(_ members: [MemberRecord], _ request: @escaping @Sendable (MemberRecord) async -> Bool) async -> [PeerID]
+    {
         await withTaskGroup(of: PeerID?.self) { group in
             for member in members { group.addTask { await request(member) ? member.id : nil } }
             var succeeded: [PeerID] = []

@@ -108,12 +108,12 @@ package final class PendingRemovals: Sendable {
         if state.items.removeValue(forKey: item) != nil { state.bytes -= item.cost }
     }
 
-    /// The latest sequence number. Read it before a write, and pass it to ``forget(_:of:upTo:)`` afterwards.
+    /// The latest sequence number. Read it before a write, and pass it to ``discard(_:of:upTo:)`` afterwards.
     var sequenceNumber: UInt64 { last.load(ordering: .relaxed) }
 
     /// Drops a key's pending invalidation, because a later write has replaced the value.
     /// - Parameter mark: The sequence number from before the write. An invalidation that was queued after it stays pending.
-    package func forget(_ key: HashedKey, of cache: UntypedCache, upTo mark: UInt64) {
+    package func discard(_ key: HashedKey, of cache: UntypedCache, upTo mark: UInt64) {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned { return }
         change { state in
@@ -194,7 +194,7 @@ package final class PendingRemovals: Sendable {
     private func remove(_ item: Item) async -> Bool {
         guard let cache = caches.byIndex[item.cache] else { return true }
         // A peer that has not joined yet considers itself the owner of every key, and would acknowledge its own removal.
-        guard cluster.life.hasJoined else { return false }
+        guard cluster.lifecycle.hasJoined else { return false }
         do {
             switch item {
             case .key(let key):

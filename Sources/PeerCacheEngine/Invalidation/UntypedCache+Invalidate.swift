@@ -27,7 +27,7 @@ extension UntypedCache {
         guard failure == nil, !tags.isEmpty else { return }
         _ = try? await prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
-        if cluster.life.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
+        if cluster.lifecycle.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
         // The stamp is minted after queuing, so it is above every value that a concurrent read has let into the near cache.
         pendingRemovals.enqueue(tags, in: index)
         let clock = cluster.mint(above: .zero).clock

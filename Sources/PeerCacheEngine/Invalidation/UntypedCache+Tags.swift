@@ -12,7 +12,7 @@ extension UntypedCache {
     func removeLocally(_ records: [TagRemovalRecord]) {
         store.removeTags(records, in: index)
         // A legacy owner does not report the tags of every value, so any near-cache entry might have one of them.
-        if keepsNear, cluster.hasLegacyTagMembers { near.markPossiblyStale(cache: index.value) }
+        if usesNear, cluster.hasLegacyTagMembers { near.markPossiblyStale(cache: index.value) }
     }
 
     /// Lets a reader share a running load although tags have been removed since the load began.

@@ -86,7 +86,7 @@ extension UntypedCache {
         _ key: HashedKey, by loader: ErasedLoader, stamp: Stamp, callerDepth: Int = LoadContext.currentDepth,
         replacing old: FoundValue? = nil, _ onResult: (ErasedLoader.Result?) -> Void = { _ in }
     ) async -> LoadResult {
-        await storeLoadResult(key, stamp, mayServeStale: mayServeStale, since: ClusterClock.monotonicNanoseconds, fill: { _ in false }) {
+        await storeLoadResult(key, stamp, checksResult: mayServeStale, since: ClusterClock.monotonicNanoseconds, fill: { _ in false }) {
             let context = LoadContext(depth: callerDepth + 1)
             let result = try await context.run {
                 try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.receivesOldValue ? old : nil) }

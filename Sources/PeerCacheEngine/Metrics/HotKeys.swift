@@ -30,7 +30,7 @@ package final class HotKeys: Sendable {
     package func read(_ key: [UInt8], _ cache: CacheIndex) {
         // Scramble the count with the golden ratio. Sampling every 64th read would always pick the same key of a repeating pattern.
         let scrambled = reads.storage.add(.reads, 1) &* 0x9E37_79B9_7F4A_7C15
-        if scrambled < .max / Self.sampling { add(Key(cache: cache, bytes: key), standingFor: Double(Self.sampling)) }
+        if scrambled < .max / Self.sampling { add(Key(cache: cache, bytes: key), weight: Double(Self.sampling)) }
     }
 
     /// Like ``read(_:_:)`` for each key of a batch. Unresolved keys are skipped, because they are counted when read individually.
@@ -40,12 +40,12 @@ package final class HotKeys: Sendable {
         let first = ((scrambled ^ scrambled >> 32) &* 0x9E37_79B9_7F4A_7C15) >> 58
         for index in stride(from: Int(first), to: keys.count, by: Int(Self.sampling)) {
             if case .unresolved = results[index] { continue }
-            add(Key(cache: cache, bytes: Array(keys.bytes[keys[index]])), standingFor: Double(Self.sampling))
+            add(Key(cache: cache, bytes: Array(keys.bytes[keys[index]])), weight: Double(Self.sampling))
         }
     }
 
     /// Adds a sample that represents `count` reads. The sample is dropped if another thread holds the lock.
-    package func add(_ key: Key, standingFor count: Double) {
+    package func add(_ key: Key, weight count: Double) {
         _ = state.withLockIfAvailable { state in
             var count = count
             if state.total > Self.thinningThreshold {

@@ -104,10 +104,10 @@ package final class NearCoherence: Sendable {
     }
 
     private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
-        for receiver in receivers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) { tell(receiver, subject) }
+        for receiver in receivers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) { send(receiver, subject) }
     }
 
-    private func tell(_ receiver: Reader, _ subject: WireInvalidation.Subject) {
+    private func send(_ receiver: Reader, _ subject: WireInvalidation.Subject) {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = directory.connection(to: receiver.peer)?.post { _, frames in
             frames.append(WireInvalidation(subject, number: receiver.next()))
@@ -184,7 +184,7 @@ package final class NearCoherence: Sendable {
         }
         for receiver in lagging {
             receiver.hasMissedInvalidation.store(false, ordering: .relaxed)
-            tell(receiver, .everything)
+            send(receiver, .everything)
         }
         receivedSequences.withLock { sequences in
             for owner in sequences.keys where view?.member(owner)?.status.isPresent != true && directory.connection(to: owner) == nil {

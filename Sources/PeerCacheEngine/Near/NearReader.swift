@@ -40,8 +40,8 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         counters = .passUnretained(untyped.counters.storage)
         secret = untyped.secret.address
         cache = untyped.index.value
-        storesDecodedValues = untyped.keepsNear && !untyped.copiesObjects
-        storesEncodedValues = untyped.keepsNear && untyped.copiesObjects
+        storesDecodedValues = untyped.usesNear && !untyped.copiesObjects
+        storesEncodedValues = untyped.usesNear && untyped.copiesObjects
         sampler = .passUnretained(untyped.sampler)
         let sampling = UInt64(clamping: untyped.options.nearSampling)
         sampleThreshold = sampling == 0 ? 0 : UInt64.max >> (UInt64.bitWidth - (sampling - 1).leadingZeroBitCount)

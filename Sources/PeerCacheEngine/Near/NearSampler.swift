@@ -38,7 +38,7 @@ extension UntypedCache {
         let samples = sampler.take()
         if samples.isEmpty { return }
         let count = Double(max(1, options.nearSampling))
-        for sample in samples { hotKeys.add(HotKeys.Key(cache: index, bytes: sample.key), standingFor: count) }
+        for sample in samples { hotKeys.add(HotKeys.Key(cache: index, bytes: sample.key), weight: count) }
         cluster.tasks.start {
             for sample in samples {
                 guard let ownerValue = await self.ownerClock(sample.key) else { continue }

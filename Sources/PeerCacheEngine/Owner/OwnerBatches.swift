@@ -1,11 +1,11 @@
 /// Serves the requests of other peers for many keys at once.
 extension KeyOwner {
-    func serveGetMany(_ request: CacheRequest, keepsNear: Bool) {
+    func serveGetMany(_ request: CacheRequest, usesNear: Bool) {
         guard let keys = WireKeys(request.message.body) else { return request.reply.reject(.malformed) }
         let routing = cluster.routing, now = cluster.clock.tick()
-        let reader = keepsNear ? request.reply.connection.peer : nil, hashes = keys.map { cache.secret.hash($0) }
+        let reader = usesNear ? request.reply.connection.peer : nil, hashes = keys.map { cache.secret.hash($0) }
         cache.counters.add(.served, UInt64(keys.count))
-        let withTags = keepsNear && request.reply.acceptsTags
+        let withTags = usesNear && request.reply.acceptsTags
         var items = BatchItems(count: keys.count, withTags: withTags), missing: [(index: Int, key: HashedKey)] = []
         for (index, bytes) in keys.enumerated() {
             if index % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[index...].prefix(ByteStore.prefetchBatchSize)) }
@@ -15,10 +15,10 @@ extension KeyOwner {
                 let isStored = cache.visitStored(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
                     info, content, near in
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
-                    if keepsNear { items.note(near: near) }
+                    if usesNear { items.note(near: near) }
                     if cache.isRefreshDue(key.hash, info) { due = info.stamp }
                     var lifetime =
-                        keepsNear ? WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
+                        usesNear ? WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
                     content.withUnsafeBytes { content in
                         let (tags, value) = info.split(content)
                         if withTags, !tags.isEmpty { lifetime?.tags = ValueTags(tags) ?? .tooMany }
@@ -35,17 +35,17 @@ extension KeyOwner {
             }
         }
         if missing.isEmpty { return items.send(request.reply) }
-        load(missing, items, request, keepsNear: keepsNear)
+        load(missing, items, request, usesNear: usesNear)
     }
 
     /// Loads the keys that a `getMany` missed. It responds when all are loaded, or when another load might outlast the caller's deadline.
     /// The caller then requests the keys that the response omits.
-    private func load(_ missing: [(index: Int, key: HashedKey)], _ storedItems: BatchItems, _ request: CacheRequest, keepsNear: Bool) {
+    private func load(_ missing: [(index: Int, key: HashedKey)], _ storedItems: BatchItems, _ request: CacheRequest, usesNear: Bool) {
         let callers = request.callers, reply = request.reply
         // Reserve a tenth of the timeout for the network.
         let deadline = request.message.timeout.map { ClusterClock.monotonicNanoseconds &+ $0 / 10 * 9 } ?? .max
         let items = Lock(storedItems)
-        guard let ticket = callers.enter(cache, for: reply) else { return cache.answer(reply, with: .refused) }
+        guard let ticket = callers.enter(cache, for: reply) else { return cache.respond(reply, with: .refused) }
         let isStarted = callers.start(reply, in: callers.batchTasks) {
             defer { callers.leave(ticket, for: reply) }
             do {
@@ -62,12 +62,14 @@ extension KeyOwner {
                     if case .failed(let error) = result, [.loadFailed, .timedOut].contains(Response(loadError: error).status) {
                         throw error
                     }
-                    let near = keepsNear ? cache.share(result, key, with: reply.connection.peer) : nil
+                    let near = usesNear ? cache.share(result, key, with: reply.connection.peer) : nil
                     items.withLock { $0.append(result, index, near: near, hasLoader: cache.loader != nil) }
                 }
             } catch {
                 let isRefused = error.coded?.kind == .overloaded
-                guard isRefused, !items.withLock(\.isEmpty) else { return cache.answer(reply, with: isRefused ? .refused : .failed(error)) }
+                guard isRefused, !items.withLock(\.isEmpty) else {
+                    return cache.respond(reply, with: isRefused ? .refused : .failed(error))
+                }
             }
             items.withLock(\.self).send(reply)
         }
@@ -75,11 +77,11 @@ extension KeyOwner {
     }
 
     /// Serves a batch of writes. This is supported only if the writes need no acknowledgement from replicas or the tier.
-    func serveWriteMany(_ request: CacheRequest, begun: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
+    func serveWriteMany(_ request: CacheRequest, start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
         guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
         // The caller journals all writes under the first stamp, so a replication round must not end in the middle of the batch.
-        let bufferIndex = cache.writes.copies.began()
+        let bufferIndex = cache.writes.copies.beginWrite()
         defer { cache.writes.copies.ended(bufferIndex) }
         var first = Stamp.zero, left: [UInt8] = []
         for (key, value) in WirePairs(request.message.body) {
@@ -88,9 +90,9 @@ extension KeyOwner {
                 continue
             }
             let key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
-            let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: begun.clock) }
+            let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: start.clock) }
             let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: pairTTL, isFill: false)
-            let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, begun: begun)
+            let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, start: start)
             let stored = writeNow(write, to: key)
             if first == .zero { first = stored.stamp }
             left.append(stored.status == .ok || stored.status == .superseded ? 0 : 1)

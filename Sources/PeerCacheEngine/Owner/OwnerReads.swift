@@ -9,11 +9,11 @@ package struct KeyOwner: KeyHolder {
 
     // MARK: Requests from other peers
 
-    func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, keepsNear: Bool) {
+    func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, usesNear: Bool) {
         let cache = cache, reply = request.reply, routing = cluster.routing
         let callerCanLoad = loader == .caller || (loader == .callerIfOwnerCannot && cache.loader == nil)
         let outcome = read(request.hash, routing, callerCanLoad: callerCanLoad) {
-            request.respondWithStoredValue(keepsNear: keepsNear, refreshes: true, else: .noLoader) ? () : nil
+            request.respondWithStoredValue(usesNear: usesNear, refreshes: true, else: .noLoader) ? () : nil
         }
         switch outcome {
         case .refused: return reply.send(.notOwner(placement: routing.digest))
@@ -33,11 +33,11 @@ package struct KeyOwner: KeyHolder {
             case .absent where cache.backingStore != nil && cache.loader == nil && !callerCanLoad: reply.send(.noLoader(miss: miss))
             case .value(let loaded) where loaded.isStored && loaded.bytes.readableBytes > WireLimits.chunkBytes:
                 cache.respondWithLargeValue(
-                    key, byteCount: loaded.bytes.readableBytes, reply, keepsNear: keepsNear, withTags: reply.acceptsTags, miss: miss,
+                    key, byteCount: loaded.bytes.readableBytes, reply, usesNear: usesNear, withTags: reply.acceptsTags, miss: miss,
                     else: .noLoader)
             default:
-                cache.answer(
-                    reply, with: result, nearNumber: keepsNear ? cache.share(result, key, with: reply.connection.peer) : 0, miss: miss)
+                cache.respond(
+                    reply, with: result, nearNumber: usesNear ? cache.share(result, key, with: reply.connection.peer) : 0, miss: miss)
             }
         }
     }
@@ -53,7 +53,7 @@ package struct KeyOwner: KeyHolder {
     // MARK: Reads
 
     /// The result of a read that the owner can determine without waiting.
-    package enum Answer<Value> {
+    package enum LocalRead<Value> {
         case found(Value)
         /// The key has no value, and this peer has no way to load it.
         case absent
@@ -68,7 +68,7 @@ package struct KeyOwner: KeyHolder {
     /// - Parameters:
     ///   - callerCanLoad: Whether the caller can load the key itself.
     ///   - lookUp: Reads the value from the local store, in the form that the caller needs.
-    package func read<Value>(_ hash: UInt64, _ routing: Routing, callerCanLoad: Bool = false, lookUp: () -> Value?) -> Answer<Value> {
+    package func read<Value>(_ hash: UInt64, _ routing: Routing, callerCanLoad: Bool = false, lookUp: () -> Value?) -> LocalRead<Value> {
         let admission = cache.replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
         guard admission == .admitted else { return admission == .takingOver ? .takingOver : .refused }
         if let value = lookUp() {
@@ -81,7 +81,7 @@ package struct KeyOwner: KeyHolder {
     }
 
     /// Returns the stored value of a key for a caller in this process.
-    package func held(_ key: HashedKey) -> FoundValue? {
+    package func storedValue(_ key: HashedKey) -> FoundValue? {
         guard let found = cache.storedValue(key) else { return nil }
         cache.refreshIfDue(key, found)
         return found
@@ -104,7 +104,7 @@ package struct KeyOwner: KeyHolder {
         let result = await cache.loadFromSource(key, lease: lease.stamp) {
             isLocalCopyUsable(key.hash) ? cache.storedValue(key, orExpired: true) : nil
         } fill: { content in
-            fill(content, to: key, lease, writesBehind: !(tierResult.isNothing && content.isRemoval))
+            fill(content, to: key, lease, writesBehind: !(tierResult.isMiss && content.isRemoval))
         }
         if let result { return result }
         // Every caller that could load the key has gone. That does not prove that the key is absent, because another peer may have it, or
@@ -122,7 +122,7 @@ package struct KeyOwner: KeyHolder {
         isLocalCopyUsable(key.hash) ? cache.cachedFallback(key) : nil
     }
 
-    package func hasSlot(_ hash: UInt64) -> Bool { cache.replicator.holds(Slot(hash: hash)) }
+    package func hasSlot(_ hash: UInt64) -> Bool { cache.replicator.hasReplica(Slot(hash: hash)) }
 
     /// Stores and replicates a result from the loader or the tier. Returns `false` if a newer write or placement has superseded it.
     package func fill(_ content: Content, to key: HashedKey, _ lease: LoadToken, writesBehind: Bool) -> Bool {
@@ -218,7 +218,7 @@ extension UntypedCache {
     ///   - known: The latest stamp that the caller knows for the key.
     ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
     package func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
-        let latestStamp = max(known, guardStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
+        let latestStamp = max(known, knownStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
         return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: latestStamp), latestKnownStamp: latestStamp) {
             let lease = LoadToken(stamp: $0, placement: loadKey.placement, replaced: replaced)
             return await LoadContext(depth: depth + 1).run { await self.keyHolder.findOrLoad(key, lease: lease) }
@@ -247,9 +247,9 @@ extension UntypedCache {
         {
             switch end {
             case .loaded(let loaded):
-                return await storeLoadResult(key, stamp ?? lease, mayServeStale: true, since: startedAt, fill: fill) { loaded }
+                return await storeLoadResult(key, stamp ?? lease, checksResult: true, since: startedAt, fill: fill) { loaded }
             case .failed(let error):
-                return await storeLoadResult(key, stamp ?? lease, mayServeStale: true, since: startedAt, fill: fill) { throw error }
+                return await storeLoadResult(key, stamp ?? lease, checksResult: true, since: startedAt, fill: fill) { throw error }
             case .tooLarge:
                 await replace(key, by: .tombstone(), fill)
                 return .tooLarge
@@ -259,7 +259,7 @@ extension UntypedCache {
         // The load timed out, lost all its waiters, or the peer is stopping. Do not load, and do not report the key as absent.
         if Task.isCancelled { return .failed(CancellationError()) }
         guard let loader else { return nil }
-        return await storeLoadResult(key, stamp ?? lease, mayServeStale: mayServeStale, since: startedAt, fill: fill) {
+        return await storeLoadResult(key, stamp ?? lease, checksResult: mayServeStale, since: startedAt, fill: fill) {
             try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.receivesOldValue ? old() : nil) }
         }
     }
@@ -269,7 +269,7 @@ extension UntypedCache {
     ///   - mayServeStale: Whether an absence may be cached.
     ///   - load: Produces the result, or returns `nil` if too many loaders are running.
     package func storeLoadResult(
-        _ key: HashedKey, _ stamp: Stamp, mayServeStale: Bool, since startedAt: Int64, fill: (Content) async -> Bool,
+        _ key: HashedKey, _ stamp: Stamp, checksResult: Bool, since startedAt: Int64, fill: (Content) async -> Bool,
         _ load: () async throws -> ErasedLoader.Result?
     ) async -> LoadResult {
         counters.add(.loads)
@@ -277,7 +277,7 @@ extension UntypedCache {
         do {
             guard let result = try await load() else { return .refused }
             guard let (bytes, object) = result.value else {
-                if mayServeStale, result.isStored, let absence = absence(of: key, ttl: result.ttl) { _ = await fill(absence) }
+                if checksResult, result.isStored, let absence = absence(of: key, ttl: result.ttl) { _ = await fill(absence) }
                 return .absent
             }
             let ttl = ttl(result.ttl, key.hash), remaining = cluster.millisecondsLeft(of: ttl, since: stamp)
@@ -292,7 +292,7 @@ extension UntypedCache {
             } else if result.isStored {
                 loaded.isStored = await fill(.value(bytes, ttl: ttl, isFill: true, tags: result.tags))
             }
-            if mayServeStale, result.isStored, isOutdated(loaded, key) { throw OutdatedSource() }
+            if checksResult, result.isStored, isOutdated(loaded, key) { throw OutdatedSource() }
             return .value(loaded)
         } catch {
             counters.add(.loadErrors)

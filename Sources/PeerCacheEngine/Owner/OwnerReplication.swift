@@ -86,7 +86,7 @@ extension KeyOwner {
         let outdated = cache.nearLimit(request.hash, stamp)
         cache.dropNear(request.view, below: outdated)
         // Even the owner can receive a newer entry, from a repair or from the previous owner.
-        if result == .stored, cache.keepsNear { cache.coherence.changed(request.hash, outdated) }
+        if result == .stored, cache.usesNear { cache.coherence.changed(request.hash, outdated) }
         request.reply.send(.applied(ResponseStatus(result)))
     }
 }

@@ -26,7 +26,7 @@ extension KeyOwner {
         // Every key of an overdue batch would otherwise wait for an unresponsive source.
         guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds,
             ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds,
-            case .held(var found) = await cache.fetch(key, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
+            case .found(var found) = await cache.fetch(key, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
         else { return nil }
         let isCurrent = key.bytes.withUnsafeBytes {
             cache.store.wouldKeep(cache.id(key.hash), $0.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)

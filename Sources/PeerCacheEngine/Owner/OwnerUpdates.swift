@@ -22,11 +22,13 @@ extension KeyOwner {
         }
     }
 
-    func serveCompareAndSet(_ request: CacheRequest, after versioned: VersionedValue, keeping preserved: UpdateAction.PreservedAttributes) {
+    func serveCompareAndSet(
+        _ request: CacheRequest, after versioned: VersionedValue, preserving preserved: UpdateAction.PreservedAttributes
+    ) {
         let key = request.key, reply = request.reply, callers = request.callers
         guard
             let content = inheritAttributes(
-                Content(request.message.content), keeping: preserved, of: request.view, seen: versioned.latestKnownStamp)
+                Content(request.message.content), preserving: preserved, of: request.view, seen: versioned.latestKnownStamp)
         else {
             cache.updateQueue.release(key.bytes, versioned.updateLock)
             return reply.reject(.overtaken)
@@ -43,7 +45,7 @@ extension KeyOwner {
     /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
     package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0) async -> VersionedValue? {
         // Read the stamp before the value. If it is unchanged when the update is written, no other write came in between.
-        let latestStamp = cache.guardStamp(key)
+        let latestStamp = cache.knownStamp(key)
         if cache.replicator.admitRequest(for: key.hash, cluster.routing) {
             if let found = cache.storedValue(key) {
                 recordRead(key.hash)
@@ -59,7 +61,7 @@ extension KeyOwner {
     }
 
     /// Copies the attributes in `preserved` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
-    package func inheritAttributes(_ content: Content, keeping preserved: UpdateAction.PreservedAttributes, of key: KeyView, seen: Stamp)
+    package func inheritAttributes(_ content: Content, preserving preserved: UpdateAction.PreservedAttributes, of key: KeyView, seen: Stamp)
         -> Content?
     {
         guard !preserved.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }

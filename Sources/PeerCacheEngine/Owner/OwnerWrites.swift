@@ -2,10 +2,10 @@
 extension KeyOwner {
     // MARK: Requests from other peers
 
-    func serveWrite(_ request: CacheRequest, begun: Stamp, fence: Stamp, keepsNear: Bool) {
+    func serveWrite(_ request: CacheRequest, start: Stamp, fence: Stamp, usesNear: Bool) {
         cache.writes.fence.raise(to: fence, cluster.clock)
-        let write = Write(content: Content(request.message.content), deadlineMilliseconds: request.message.writeLimit, begun: begun)
-        serve(write, to: request.key, keepsNear: keepsNear, request.reply, request.callers)
+        let write = Write(content: Content(request.message.content), deadlineMilliseconds: request.message.writeLimit, start: start)
+        serve(write, to: request.key, usesNear: usesNear, request.reply, request.callers)
     }
 
     func serveRemoval(_ request: CacheRequest, olderThan stamp: Stamp) {
@@ -16,14 +16,14 @@ extension KeyOwner {
         )
     }
 
-    func serve(_ write: Write, to key: HashedKey, keepsNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
+    func serve(_ write: Write, to key: HashedKey, usesNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
         let isRemovalOfOlder = write.olderThan != nil
         let respond = { @Sendable [cache] (stored: Stored) -> Void in
             switch stored.status {
             case .notOwner: reply.send(cache.cluster.notOwner)
             case _ where isRemovalOfOlder: reply.send(.ok)  // A newer entry is just as good as the removal.
             case .ok:
-                reply.send(.written(stored.stamp, nearNumber: keepsNear ? cache.share(key, stored.stamp, with: reply.connection.peer) : 0))
+                reply.send(.written(stored.stamp, nearNumber: usesNear ? cache.share(key, stored.stamp, with: reply.connection.peer) : 0))
             case .superseded: reply.send(.superseded(stored.stamp))
             case let status: reply.reject(status)
             }
@@ -46,7 +46,7 @@ extension KeyOwner {
         /// a peer that resumes after a pause finds old requests that would overwrite writes acknowledged by its successor.
         package var deadlineMilliseconds: UInt64?
         /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
-        var begun = Stamp.zero
+        var start = Stamp.zero
         /// For an update, the state of the key from which the new value was computed.
         package var versionedValue: VersionedValue?
         /// For a journal replay, the stamp of the journaled write. Only an entry that is older than this is removed.
@@ -55,11 +55,11 @@ extension KeyOwner {
         package var isFromRegion = false
 
         package init(
-            content: Content, deadlineMilliseconds: UInt64? = nil, begun: Stamp = .zero, versionedValue: VersionedValue? = nil,
+            content: Content, deadlineMilliseconds: UInt64? = nil, start: Stamp = .zero, versionedValue: VersionedValue? = nil,
             olderThan: Stamp? = nil
         ) {
-            (self.content, self.deadlineMilliseconds, self.begun, self.versionedValue, self.olderThan) = (
-                content, deadlineMilliseconds, begun, versionedValue, olderThan
+            (self.content, self.deadlineMilliseconds, self.start, self.versionedValue, self.olderThan) = (
+                content, deadlineMilliseconds, start, versionedValue, olderThan
             )
         }
     }
@@ -93,7 +93,7 @@ extension KeyOwner {
         let stored = await cache.updateQueue.write(
             key.bytes, updateLock: write.versionedValue?.updateLock, until: deadline?.nanoseconds ?? .max
         ) {
-            if cache.options.ackedBy < cache.options.copies { bufferIndex = cache.writes.copies.began() }
+            if cache.options.ackedBy < cache.options.copies { bufferIndex = cache.writes.copies.beginWrite() }
             return store(write, to: key)
         }
         guard case .replicate(let count, let isRequired) = stored.step else { return stored }
@@ -127,7 +127,7 @@ extension KeyOwner {
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         if cache.options.copies == 1 { return store(write, to: key) }
         // Tracking must begin before the stamp is minted.
-        let bufferIndex = cache.writes.copies.began(), stored = store(write, to: key)
+        let bufferIndex = cache.writes.copies.beginWrite(), stored = store(write, to: key)
         if case .replicate = stored.step, !stored.others.isEmpty {
             sendTracked(write.content, of: key, stored, bufferIndex)
         } else {
@@ -156,12 +156,12 @@ extension KeyOwner {
                     let queue = cache.updateQueue
                     let isLockedOut =
                         isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, updateLock: lockToken)
-                    isBlocked = isLockedOut || cache.writes.fence.rejects(begun: write.begun)
+                    isBlocked = isLockedOut || cache.writes.fence.rejects(start: write.start)
                     if isBlocked { return nil }
                     let stamp = decision.stamp(
                         above: $0, mint: { cluster.mint(above: $0, until: write.deadlineMilliseconds) },
                         isServing: { cache.replicator.acceptsWrites(key.hash) })
-                    if let stamp { for observer in observers { observer.began(OwnedKey(key, of: cache), hash: key.hash, stamp) } }
+                    if let stamp { for observer in observers { observer.willStore(OwnedKey(key, of: cache), hash: key.hash, stamp) } }
                     return stamp
                 }
             }
@@ -175,7 +175,7 @@ extension KeyOwner {
     }
 
     func invalidateNearEntries(of key: HashedKey, below stamp: Stamp) {
-        guard cache.keepsNear else { return }
+        guard cache.usesNear else { return }
         cache.dropNear(key, below: stamp)
         cache.coherence.changed(key.hash, stamp)
     }

@@ -14,10 +14,10 @@ package final class ReplicationTracker: Sendable {
     var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }
 
     /// Starts tracking a write that its caller may journal. Call this before minting the stamp, and pass the result to `ended`.
-    package func began() -> Int { progress.withLock { $0.beginWrite() } }
+    package func beginWrite() -> Int { progress.withLock { $0.beginWrite() } }
 
     /// Records the replicas that a write is about to be sent to.
-    /// - Parameter buffer: The buffer index that ``began()`` returned.
+    /// - Parameter buffer: The buffer index that ``beginWrite()`` returned.
     func willSend(_ buffer: Int, _ hash: UInt64, to replicas: [PeerID]) {
         progress.withLock { $0.willSend(buffer, slot: Slot(hash: hash), to: replicas) }
     }

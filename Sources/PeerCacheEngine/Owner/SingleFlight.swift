@@ -85,7 +85,7 @@ package final class SingleFlight: Sendable {
     private struct State {
         var coalescer: LoadCoalescer
         var waiting: [WaiterID: Waiting] = [:]
-        var lent: [Stamp: GrantedLease] = [:]
+        var grants: [Stamp: GrantedLease] = [:]
         var tasks: [Stamp: UInt64] = [:]
         /// The last waiter ID. It starts from the clock so that IDs are not reused, because a lease can outlive its cache's registration.
         var last = WaiterID(ClusterClock.monotonicNanoseconds)
@@ -222,7 +222,7 @@ package final class SingleFlight: Sendable {
     // MARK: Leases
 
     /// Returns whether one of the load's waiters can load the key itself.
-    func canGrantLease(_ lease: Stamp) -> Bool { state.withLock { $0.coalescer.canLend(lease) } }
+    func canGrantLease(_ lease: Stamp) -> Bool { state.withLock { $0.coalescer.canGrant(lease) } }
 
     /// Offers a load's lease, one at a time, to the waiters that can load the key.
     /// - Parameters:
@@ -233,7 +233,7 @@ package final class SingleFlight: Sendable {
         await withTaskCancellationHandler {
             await withCheckedContinuation { load in
                 let isStopped = state.withLock { state in
-                    state.lent[lease] = GrantedLease(old: old, load: load)
+                    state.grants[lease] = GrantedLease(old: old, load: load)
                     return state.isStopped
                 }
                 if isStopped || Task.isCancelled {
@@ -247,7 +247,7 @@ package final class SingleFlight: Sendable {
         }
     }
 
-    private func revokeLease(_ lease: Stamp) { state.withLock { $0.lent.removeValue(forKey: lease) }?.load.resume(returning: nil) }
+    private func revokeLease(_ lease: Stamp) { state.withLock { $0.grants.removeValue(forKey: lease) }?.load.resume(returning: nil) }
 
     /// Resumes a load with the outcome that the holder of its lease has reported.
     /// - Parameter waiter: Receives the final result of the load.
@@ -255,7 +255,7 @@ package final class SingleFlight: Sendable {
     func deliver(_ end: LoadLease.Outcome, by holder: WaiterID, waiter: Waiter?) -> Bool {
         let now = clock.nowForLoads()
         let load = state.withLock { state -> CheckedContinuation<LoadLease.Outcome?, Never>? in
-            guard let lease = state.coalescer.lease(of: holder), let granted = state.lent.removeValue(forKey: lease) else { return nil }
+            guard let lease = state.coalescer.lease(of: holder), let granted = state.grants.removeValue(forKey: lease) else { return nil }
             var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
             state.coalescer.handle(.delivered(by: holder, waiter: waiter.map { state.enter($0) }), now: now, into: &effects)
             return granted.load
@@ -273,8 +273,8 @@ package final class SingleFlight: Sendable {
     package func stop() {
         let (waiting, granted) = state.withLock { state in
             state.isStopped = true
-            defer { (state.waiting, state.lent) = ([:], [:]) }
-            return (state.waiting.sorted { $0.key < $1.key }.map(\.value), state.lent)
+            defer { (state.waiting, state.grants) = ([:], [:]) }
+            return (state.waiting.sorted { $0.key < $1.key }.map(\.value), state.grants)
         }
         for granted in granted.values { granted.load.resume(returning: nil) }
         answer(waiting, .failed(Self.stopped))
@@ -301,9 +301,9 @@ package final class SingleFlight: Sendable {
             switch effect {
             case .startLoader(_, let lease): if let load { start(lease, load) }
             case .resume: break  // This occurs only in response to `.finished`, which is handled below.
-            case .lend(let waiter, let lease):
-                let old = state.withLock { $0.lent[lease]?.old }
-                answer([waiter], .lease(LoadLease(grantor: .local, number: waiter, old: old)))
+            case .grant(let waiter, let lease):
+                let old = state.withLock { $0.grants[lease]?.old }
+                resume([waiter], .lease(LoadLease(grantor: .local, number: waiter, old: old)))
             case .noWaiterCanLoad(let lease): revokeLease(lease)
             case .timeOut(let waiters, let key, let lease):
                 cancel(lease)
@@ -311,9 +311,9 @@ package final class SingleFlight: Sendable {
                     "The loader of cache \"\(cache)\" did not finish within loadTimeout (\(timeout)) for key "
                     + "\(KeyText(key.bytes, isSecret: keysAreSecret.load(ordering: .relaxed))). "
                     + "Check that it does not read the same key through the cache, which would deadlock."
-                answer(waiters, .failed(EngineError(.loadTimedOut, message)))
+                resume(waiters, .failed(EngineError(.loadTimedOut, message)))
             case .cancelLoader(let lease): cancel(lease)
-            case .reject(let waiter): answer([waiter], .refused)
+            case .reject(let waiter): resume([waiter], .refused)
             }
         }
     }
@@ -343,7 +343,7 @@ package final class SingleFlight: Sendable {
         }
         for case .resume(var waiters, _) in effects {
             if case .value(let loaded) = result, !loaded.tags.isEmpty { waiters.removeAll { moveToNewerLoad($0, ifStale: loaded) } }
-            answer(waiters, result)
+            resume(waiters, result)
         }
     }
 
@@ -369,7 +369,7 @@ package final class SingleFlight: Sendable {
         if let task = state.withLock({ $0.tasks.removeValue(forKey: lease) }) { tasks.cancel(task) }
     }
 
-    private func answer(_ waiters: [WaiterID], _ result: LoadResult) {
+    private func resume(_ waiters: [WaiterID], _ result: LoadResult) {
         answer(state.withLock { state in waiters.compactMap { state.waiting.removeValue(forKey: $0) } }, result)
     }
 

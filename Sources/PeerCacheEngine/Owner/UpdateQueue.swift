@@ -8,7 +8,7 @@
 package final class UpdateQueue: Sendable {
     private struct Holder {
         /// The number of the update lock, or the token of the key lock.
-        let turn: UInt64
+        let token: UInt64
         /// The key lock, or `nil` for an update lock.
         let lock: KeyLock?
     }
@@ -74,10 +74,10 @@ package final class UpdateQueue: Sendable {
         guard lockToken != 0 else { return }
         var abandoned: Waiter?
         let next: Waiter? = update { state in
-            if let index = state.queues[key]?.waiting.firstIndex(where: { $0.holder.turn == lockToken }) {
+            if let index = state.queues[key]?.waiting.firstIndex(where: { $0.holder.token == lockToken }) {
                 abandoned = state.queues[key]?.waiting.remove(at: index)
             }
-            guard var queue = state.queues[key], queue.holder.turn == lockToken else { return nil }
+            guard var queue = state.queues[key], queue.holder.token == lockToken else { return nil }
             state.queues[key] = nil
             if queue.holder.lock != nil { state.lockCount -= 1 }
             guard !queue.waiting.isEmpty else { return nil }
@@ -88,7 +88,7 @@ package final class UpdateQueue: Sendable {
             return next
         }
         abandoned?.continuation.resume(returning: 0)
-        if let next { next.continuation.resume(returning: next.holder.turn) }
+        if let next { next.continuation.resume(returning: next.holder.token) }
     }
 
     // MARK: Key locks
@@ -153,7 +153,7 @@ package final class UpdateQueue: Sendable {
         }
         for waiter in timedOut { waiter.continuation.resume(returning: 0) }
         for (key, holder, since) in holders where holder.lock?.hasExpired(at: now) ?? (now - since > Self.updateLockTimeout) {
-            release(key, holder.turn)
+            release(key, holder.token)
         }
     }
 
@@ -173,16 +173,16 @@ package final class UpdateQueue: Sendable {
                 guard current != nil || createsQueue, !state.isStopped else { return 0 }
                 if let lock, state.requests[lock.token]?.isAborted == true { return 0 }
                 // A transaction repeats its request if the reply was lost.
-                if let lock, current?.turn == lock.token { return lock.token }
+                if let lock, current?.token == lock.token { return lock.token }
                 state.lastUpdateLock += 1
-                let holder = Holder(turn: lock?.token ?? state.lastUpdateLock, lock: lock)
+                let holder = Holder(token: lock?.token ?? state.lastUpdateLock, lock: lock)
                 guard current == nil else {
                     state.queues[key]?.waiting.append(Waiter(holder: holder, deadline: deadline, continuation: continuation))
                     return nil
                 }
                 state.queues[key] = Queue(holder: holder, since: ClusterClock.monotonicNanoseconds)
                 if lock != nil { state.lockCount += 1 }
-                return holder.turn
+                return holder.token
             }
             if let granted { continuation.resume(returning: granted) }
         }

@@ -39,6 +39,6 @@ final class WriteFence: Sendable {
 
     /// Whether a write must be refused. Call this under the store's lock.
     ///
-    /// - Parameter begun: When the attempt began, or zero if the write is never repeated.
-    func rejects(begun: Stamp) -> Bool { begun.clock != 0 && begun.clock <= fence.load(ordering: .relaxed) }
+    /// - Parameter start: When the attempt began, or zero if the write is never repeated.
+    func rejects(start: Stamp) -> Bool { start.clock != 0 && start.clock <= fence.load(ordering: .relaxed) }
 }

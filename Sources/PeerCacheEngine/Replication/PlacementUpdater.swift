@@ -51,7 +51,7 @@ package final class PlacementUpdater: Sendable {
     /// - Parameter isStrict: Whether the cache is strict. Only then are the voters updated, which briefly stops them from voting.
     package func cachesChanged(isStrict: Bool) {
         // A peer that is not listening yet will place all of its caches when it starts.
-        guard cluster.life.transport != nil else { return }
+        guard cluster.lifecycle.transport != nil else { return }
         lock.withLock { _ in publish(cluster.routing, isNew: true, isForVoters: isStrict) }
     }
 
@@ -135,11 +135,11 @@ package final class PlacementUpdater: Sendable {
                 !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
             }
             if isFound { replicator.lease.update { $0.join(now: $1) } }
-            return cluster.life.setJoined(isFound)
+            return cluster.lifecycle.setJoined(isFound)
         }
         while !Task.isCancelled {
-            if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) { cluster.life.setJoined(true) }
-            if await cluster.changes.wait(for: { cluster.routing.placement.isEmpty }) { cluster.life.setJoined(false) }
+            if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) { cluster.lifecycle.setJoined(true) }
+            if await cluster.changes.wait(for: { cluster.routing.placement.isEmpty }) { cluster.lifecycle.setJoined(false) }
         }
     }
 }

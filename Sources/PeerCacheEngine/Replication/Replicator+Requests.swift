@@ -7,7 +7,7 @@ extension Replicator {
     /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
     private static let fetchesMax = 5
 
-    package func ask(_ request: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
+    package func send(_ request: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
         switch request {
         case .report(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots), placement, other)
         case .missed(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots, isMissed: true), placement, other)
@@ -47,7 +47,7 @@ extension Replicator {
     ) async -> ReplicaMachine.Response {
         let request = Request.pull(isTakeover: true, allowsExpired: true, since: since, placement: placement)
         let response = await cluster.call(other, Message(request, body: PayloadEncoder.pull(pull)), timeout: Self.transferTimeout)
-        if case .rejected(.notHolder) = response { return .notHeld }
+        if case .rejected(.notHolder) = response { return .noCopy }
         if case .notOwner = response { return .placementMismatch }
         guard case .body(let page) = response else { return .none }
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
@@ -72,7 +72,7 @@ extension Replicator {
         for deferred in result.deferred {
             if let bytes = await fetch(deferred, from: other) { result.bytes += bytes } else { isComplete = false }
         }
-        for watermark in result.watermarks { store.raiseFloor(watermark) }
+        for watermark in result.watermarks { store.raiseWatermark(watermark) }
         return (result, isComplete)
     }
 
@@ -89,7 +89,7 @@ extension Replicator {
             guard case .unknown = fetched else { break }
             guard (try? await ClusterClock.sleep(for: .milliseconds(50))) != nil else { break }
         }
-        if case .held(let found) = fetched, (cache.version(of: found), found.stamp) >= (version, stamp) {
+        if case .found(let found) = fetched, (cache.version(of: found), found.stamp) >= (version, stamp) {
             let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.ttl(of: found)
             cache.applyReplicated(found, as: wanted, ttl: ttl)
             return found.bytes.readableBytes

@@ -14,7 +14,7 @@ extension Replicator {
                 answerLater { [self] in
                     guard cluster.routing.digest == placement else { return nil }
                     if isMissed { handle(.missed(slots, reportedBy: requester)) }
-                    return answer(to: slots, of: requester, placement: placement, until: deadline).map { slotExchange.encode($0) }
+                    return respond(to: slots, of: requester, placement: placement, until: deadline).map { slotExchange.encode($0) }
                 }
             case .compare:
                 let others = try PayloadDecoder.compare(message.body)
@@ -40,7 +40,7 @@ extension Replicator {
 
     /// - Parameter isValid: Called after the batch has been read. If it returns `false`, the other peer must retry.
     private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isValid: () -> Bool = { true }) {
-        guard let page = slotExchange.page(pull, withExpired: withExpired, since: since) else { return reply.reject(.notHolder) }
+        guard let page = slotExchange.transferBatch(pull, withExpired: withExpired, since: since) else { return reply.reject(.notHolder) }
         reply.send(isValid() ? .body(ByteBuffer(bytes: page)) : .rejected(.overloaded))
     }
 }

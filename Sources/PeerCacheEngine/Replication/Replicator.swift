@@ -24,7 +24,7 @@ package final class Replicator: Sendable {
     /// The ``SlotAvailability`` of each slot.
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
     /// A flag for each slot that is 1 if the ``ReplicaMachine`` has a copy of it. The store may hold other slots for strict caches.
-    private let held = SlotBytes(0)
+    private let replicaFlags = SlotBytes(0)
 
     let recentReads = RecentReads()
     package let cluster: Cluster
@@ -46,7 +46,7 @@ package final class Replicator: Sendable {
     package func availability(of slot: Slot) -> SlotAvailability { SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable }
 
     /// Whether the primary-backup caches have a copy of the slot. Takes no lock.
-    func holds(_ slot: Slot) -> Bool { held[slot] != 0 }
+    func hasReplica(_ slot: Slot) -> Bool { replicaFlags[slot] != 0 }
 
     func isComparable(_ slot: Slot, isVoting: Bool) -> Bool { state.withLock { $0.machine.isComparable(slot, isVoting: isVoting) } }
 
@@ -116,7 +116,7 @@ package final class Replicator: Sendable {
     /// - Parameter deadline: The monotonic time in nanoseconds at which the requester gives up.
     /// - Returns: `nil` if the placements differ or the deadline has passed. On a busy machine, answering expired requests would leave no
     ///   time for the current ones.
-    package func answer(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> ReportResponse? {
+    package func respond(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> ReportResponse? {
         var calls: [ReplicaMachine.Effect] = []
         defer { send(calls) }
         return state.withLock { state in
@@ -155,7 +155,7 @@ package final class Replicator: Sendable {
             lease.startOver(as: me)
             for slot in Slot.all {
                 store.release(slot)
-                held[slot] = 0
+                replicaFlags[slot] = 0
                 availabilities[slot] = SlotAvailability.owner.rawValue
             }
         }
@@ -176,10 +176,10 @@ package final class Replicator: Sendable {
         for effect in effects {
             switch effect {
             case .store(let slot, .discard):
-                held[slot] = 0
-                forget(slot, state) { $0.scheme == nil }
+                replicaFlags[slot] = 0
+                discard(slot, state) { $0.scheme == nil }
             case .store(let slot, let change):
-                held[slot] = 1
+                replicaFlags[slot] = 1
                 store.apply(change, to: slot, caches: caches)
             case .publish(let slot, let availability): availabilities[slot] = availability.rawValue
             case .call, .synchronize: break
@@ -188,8 +188,8 @@ package final class Replicator: Sendable {
     }
 
     /// Discards a slot's entries of some caches, and frees the slot if no machine has a copy of it any more.
-    package func forget(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
-        guard holds(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
+    package func discard(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
+        guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
             return store.release(slot)
         }
         let droppedCaches = Set(caches.all.filter(shouldDrop).map(\.index))  // Used only for lookups.
@@ -200,7 +200,7 @@ package final class Replicator: Sendable {
         for effect in effects {
             switch effect {
             case .call(let id, let request, let other):
-                let task = cluster.tasks.start { self.handle(.answered(id, await self.ask(request, of: other, call: id))) }
+                let task = cluster.tasks.start { self.handle(.answered(id, await self.send(request, of: other, call: id))) }
                 if task == nil { inbox.withLock { $0.failedCalls.append(id) } }
             case .synchronize(let other): cluster.synchronize(with: other)
             case .store, .publish: break

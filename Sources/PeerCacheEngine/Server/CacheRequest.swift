@@ -17,16 +17,16 @@ package struct CacheRequest {
 
     /// Responds with the stored value. Returns `false` without responding if there is none, or if `isStillValid` fails when the value is read.
     /// - Parameters:
-    ///   - keepsNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
+    ///   - usesNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
     ///   - isSmall: Whether to treat a value that would be sent in chunks as missing.
     ///   - refreshes: Whether to refresh the value if it is due.
     ///   - missStatus: The status to send if a large value disappears, or `isStillValid` fails, before the value is copied.
     package func respondWithStoredValue(
-        keepsNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
+        usesNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
         else missStatus: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) -> Bool {
         var isAnswered = false, largeBytes = 0, due: Stamp?
-        let withTags = message.wantsTags, reader = keepsNear ? reply.connection.peer : nil, now = cache.cluster.clock.tick()
+        let withTags = message.wantsTags, reader = usesNear ? reply.connection.peer : nil, now = cache.cluster.clock.tick()
         _ = cache.visitStored(view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: withTags) {
             info, content, near in
             guard isStillValid() else { return }
@@ -42,7 +42,7 @@ package struct CacheRequest {
         guard largeBytes > 0 else { return isAnswered }
         if isSmall { return false }
         cache.respondWithLargeValue(
-            key, byteCount: largeBytes, reply, keepsNear: keepsNear, orExpired: orExpired, withTags: withTags, else: missStatus,
+            key, byteCount: largeBytes, reply, usesNear: usesNear, orExpired: orExpired, withTags: withTags, else: missStatus,
             if: isStillValid)
         return true
     }
@@ -80,18 +80,18 @@ package struct CacheRequest {
 extension UntypedCache {
     /// Answers with a large stored value. It is copied only when the connection has room for it, and not on the event loop.
     func respondWithLargeValue(
-        _ key: HashedKey, byteCount: Int, _ reply: Reply, keepsNear: Bool, orExpired: Bool = false, withTags: Bool, miss: WireMiss? = nil,
+        _ key: HashedKey, byteCount: Int, _ reply: Reply, usesNear: Bool, orExpired: Bool = false, withTags: Bool, miss: WireMiss? = nil,
         else missStatus: ResponseStatus, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) {
-        reply.connection.reserve(for: byteCount, answering: reply.id, isRetainedByQueue: false) { [self] in
+        reply.connection.reserve(for: byteCount, request: reply.id, isRetainedByQueue: false) { [self] in
             let respond: @Sendable () -> Void = { [self] in
                 defer { reply.connection.releaseReservation(room: byteCount) }
                 guard let found = storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
                     // `noLoader` is an owner's authoritative miss, but the slot may have been handed off and released meanwhile.
                     if missStatus == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }
-                    return reply.send(missStatus == .absent ? .absent(known: guardStamp(key)) : .rejected(missStatus))
+                    return reply.send(missStatus == .absent ? .absent(known: knownStamp(key)) : .rejected(missStatus))
                 }
-                let near = keepsNear ? share(key, found.stamp, with: reply.connection.peer) : 0
+                let near = usesNear ? share(key, found.stamp, with: reply.connection.peer) : 0
                 reply.send(
                     .value(found.withTags(if: withTags), nearNumber: near, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
             }
@@ -100,7 +100,7 @@ extension UntypedCache {
     }
 
     /// Answers with the result of a load.
-    package func answer(_ reply: Reply, with result: LoadResult, nearNumber: UInt64 = 0, miss: WireMiss? = nil) {
+    package func respond(_ reply: Reply, with result: LoadResult, nearNumber: UInt64 = 0, miss: WireMiss? = nil) {
         switch result {
         case .value(let loaded) where loaded.bytes.readableBytes <= reply.connection.limits.valueBytesMax:
             reply.send(.value(FoundValue(loaded).withTags(if: reply.acceptsTags), nearNumber: nearNumber, miss: miss))

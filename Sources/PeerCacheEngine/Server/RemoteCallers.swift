@@ -77,7 +77,7 @@ package final class RemoteCallers: Sendable {
             message.reply.reject(.incompatible)
             return nil
         }
-        guard !isForOwner || cluster.life.hasJoined else {
+        guard !isForOwner || cluster.lifecycle.hasJoined else {
             message.reply.send(cluster.notOwner)
             return nil
         }

@@ -44,20 +44,20 @@ struct RequestServer: MessageHandler {
         // During a deploy, a strict cache can receive this request from a peer that still runs it as a primary-backup cache.
         case .removeOlder(let stamp): owner.serveRemoval(request, olderThan: stamp)
         case _ where request.cache.votes != nil: request.cache.votes?.serve(request)
-        case .get(let loader, _, let usesNear): owner.serveGet(request, loadedBy: loader, keepsNear: usesNear)
-        case .getMany(let usesNear): owner.serveGetMany(request, keepsNear: usesNear)
+        case .get(let loader, _, let usesNear): owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
+        case .getMany(let usesNear): owner.serveGetMany(request, usesNear: usesNear)
         case .getFromReplica(let allowsExpired): owner.serveAsReplica(request, allowsExpired: allowsExpired)
         case .fetch(let allowsExpired, let onlyIfSmall):
             request.cache.counters.add(.served)
             if !request.respondWithStoredValue(orExpired: allowsExpired, isSmall: onlyIfSmall) { request.respondWithMiss() }
-        case .write(let start, let fence, let usesNear): owner.serveWrite(request, begun: start, fence: fence, keepsNear: usesNear)
+        case .write(let start, let fence, let usesNear): owner.serveWrite(request, start: start, fence: fence, usesNear: usesNear)
         case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
-            owner.serveWriteMany(request, begun: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
+            owner.serveWriteMany(request, start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
         case .readForUpdate(let isReadOnly, let wantsLock):
             owner.serveReadForUpdate(request, isReadOnly: isReadOnly, wantsUpdateLock: wantsLock)
         case .compareAndSet(_, let expected, let lockToken, let preserved):
             owner.serveCompareAndSet(
-                request, after: VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken), keeping: preserved)
+                request, after: VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken), preserving: preserved)
         case .releaseUpdateLock(let lockToken): request.cache.updateQueue.release(request.key.bytes, lockToken)
         default: request.reply.reject(.incompatible)
         }

@@ -77,7 +77,7 @@ package struct EverywhereMachine: Sendable {
     private struct Load {
         let number: UInt64
         /// The start time, in monotonic nanoseconds.
-        let began: Int64
+        let start: Int64
         /// Whether the load started because the value was due, so that no reload waits for it.
         let isRefresh: Bool
         /// For a local load, the stamp of the incomplete value that it replaces.
@@ -202,7 +202,7 @@ package struct EverywhereMachine: Sendable {
             effects.append(.compare(id))
             canSend = latestStamp > .zero
         }
-        while let oldest = loads.first, nanoseconds &- oldest.began >= Self.loadNanoseconds {
+        while let oldest = loads.first, nanoseconds &- oldest.start >= Self.loadNanoseconds {
             loads.removeFirst()
             loadAt = nanoseconds &+ Self.loadPauseNanoseconds
             effects.append(.timeOut(number: oldest.number))
@@ -218,14 +218,14 @@ package struct EverywhereMachine: Sendable {
     /// The load to start now. Reloads and local loads do not wait for a running refresh, because that may hang.
     private func nextLoad(_ now: Instant) -> Load? {
         let time = now.nanoseconds
-        guard loads.count < Self.runningMax, loads.allSatisfy({ $0.isRefresh || time &- $0.began >= Self.reloadDelayNanoseconds }) else {
+        guard loads.count < Self.runningMax, loads.allSatisfy({ $0.isRefresh || time &- $0.start >= Self.reloadDelayNanoseconds }) else {
             return nil
         }
-        if awaitedLoad > lastStartedLoad { return Load(number: lastStartedLoad + 1, began: time, isRefresh: false, replaces: nil) }
+        if awaitedLoad > lastStartedLoad { return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: nil) }
         guard time >= loadAt else { return nil }
-        if loads.isEmpty, isDue(now) { return Load(number: lastStartedLoad + 1, began: time, isRefresh: true, replaces: nil) }
+        if loads.isEmpty, isDue(now) { return Load(number: lastStartedLoad + 1, start: time, isRefresh: true, replaces: nil) }
         guard complete < latestStamp, !loads.contains(where: { $0.replaces == latestStamp }) else { return nil }
-        return Load(number: lastStartedLoad + 1, began: time, isRefresh: false, replaces: latestStamp)
+        return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: latestStamp)
     }
 
     /// Whether this instance should load now. The leader loads first, and the others follow one at a time if no new value appears.

@@ -49,7 +49,7 @@ package struct LoadCoalescer: Sendable {
     package enum Effect: Sendable, Equatable {
         case startLoader(LoadKey, lease: Stamp)
         /// Grant the lease to this waiter, which stops waiting and queries the data source itself.
-        case lend(WaiterID, lease: Stamp)
+        case grant(WaiterID, lease: Stamp)
         /// None of the remaining waiters can query the data source.
         case noWaiterCanLoad(lease: Stamp)
         /// Give these waiters the result of the load.
@@ -82,7 +82,7 @@ package struct LoadCoalescer: Sendable {
         /// The waiters that can load, in arrival order, starting at `nextLoadingWaiter`. The array may still contain waiters that have left.
         var loadingWaiters: [WaiterID] = []
         var nextLoadingWaiter = 0
-        var lending: Lending?
+        var grants: Grants?
 
         mutating func append(_ waiter: WaiterID, canLoad: Bool) {
             waiters.insert(waiter)
@@ -104,7 +104,7 @@ package struct LoadCoalescer: Sendable {
     }
 
     /// The state of a load whose lease is granted to its waiters.
-    private struct Lending: Sendable {
+    private struct Grants: Sendable {
         /// Whether a loader takes over if no waiter delivers a result.
         let hasLoader: Bool
         /// The time from which a second waiter may get the lease, or `nil` once that has happened.
@@ -141,14 +141,14 @@ package struct LoadCoalescer: Sendable {
     }
 
     /// Whether one of the load's waiters can query the data source itself.
-    package func canLend(_ lease: Stamp) -> Bool {
+    package func canGrant(_ lease: Stamp) -> Bool {
         guard let load = loads[lease] else { return false }
         return load.loadingWaiters[load.nextLoadingWaiter...].contains(where: load.waiters.contains)
     }
 
     /// Returns the lease that is granted to this waiter, or `nil` if no load is waiting for its result.
     package func lease(of leaseholder: WaiterID) -> Stamp? {
-        leases[leaseholder].flatMap { loads[$0]?.lending?.leaseholders.contains(leaseholder) == true ? $0 : nil }
+        leases[leaseholder].flatMap { loads[$0]?.grants?.leaseholders.contains(leaseholder) == true ? $0 : nil }
     }
 
     /// - Complexity: O(1), except that `.tick` is O(loads) and resuming n waiters is O(n log n).
@@ -167,12 +167,12 @@ package struct LoadCoalescer: Sendable {
         case .needsDataSource(let lease, let hasLoader):
             // The load may have timed out in the meantime.
             guard loads[lease] != nil else { return effects.append(.noWaiterCanLoad(lease: lease)) }
-            loads[lease]?.lending = Lending(hasLoader: hasLoader, secondLeaseAt: now + timeout / 2)
-            lend(lease, &effects)
+            loads[lease]?.grants = Grants(hasLoader: hasLoader, secondLeaseAt: now + timeout / 2)
+            grantLease(lease, &effects)
         case .delivered(let leaseholder, let waiter):
             guard let lease = lease(of: leaseholder) else { return }
-            for leaseholder in loads[lease]?.lending?.leaseholders ?? [] { leases[leaseholder] = nil }
-            loads[lease]?.lending = nil
+            for leaseholder in loads[lease]?.grants?.leaseholders ?? [] { leases[leaseholder] = nil }
+            loads[lease]?.grants = nil
             // The delivered value must be stored even if there are no waiters.
             loads[lease]?.continuesWithoutWaiters = true
             if let waiter { join(lease, waiter, canLoad: false) }
@@ -189,10 +189,10 @@ package struct LoadCoalescer: Sendable {
         case .abandoned(let waiter):
             guard let lease = leases.removeValue(forKey: waiter) else { return }
             loads[lease]?.waiters.remove(waiter)
-            let wasLeaseholder = loads[lease]?.lending?.leaseholders.remove(waiter) != nil
-            guard let load = loads[lease], load.waiters.isEmpty, load.lending?.leaseholders.isEmpty ?? true, !load.continuesWithoutWaiters
+            let wasLeaseholder = loads[lease]?.grants?.leaseholders.remove(waiter) != nil
+            guard let load = loads[lease], load.waiters.isEmpty, load.grants?.leaseholders.isEmpty ?? true, !load.continuesWithoutWaiters
             else {
-                if wasLeaseholder { lend(lease, &effects) }
+                if wasLeaseholder { grantLease(lease, &effects) }
                 return
             }
             _ = remove(lease)
@@ -200,8 +200,8 @@ package struct LoadCoalescer: Sendable {
         case .tick:
             pauses.tick(at: now)
             // Sort the leases so that the order of the effects is deterministic.
-            for lease in loads.filter({ $0.value.lending != nil || $0.value.start + timeout <= now }).keys.sorted() {
-                lendSecond(lease, now, &effects)
+            for lease in loads.filter({ $0.value.grants != nil || $0.value.start + timeout <= now }).keys.sorted() {
+                grantSecondLease(lease, now, &effects)
                 guard let start = loads[lease]?.start, start + timeout <= now, let load = remove(lease) else { continue }
                 if load.continuesWithoutWaiters { pauses.failed(load.key.hash, at: now) }
                 effects.append(.timeOut(load.waiters.sorted(), load.key, lease: lease))
@@ -216,7 +216,7 @@ package struct LoadCoalescer: Sendable {
         if let running = newest[key], running > latestKnownStamp, let waiting = loads[running]?.waiters.count {
             guard waiting < waitersMax else { return effects.append(.reject(waiter)) }
             join(running, waiter, canLoad: canLoad)
-            if canLoad { lendSecond(running, now, &effects) }
+            if canLoad { grantSecondLease(running, now, &effects) }
             return
         }
         guard loads.count < loadsMax else { return effects.append(.reject(waiter)) }
@@ -230,26 +230,26 @@ package struct LoadCoalescer: Sendable {
     }
 
     /// Grants the lease to the next waiter that can load. Granting ends if there is no such waiter and no leaseholder is left.
-    private mutating func lend(_ lease: Stamp, _ effects: inout [Effect]) {
+    private mutating func grantLease(_ lease: Stamp, _ effects: inout [Effect]) {
         if let waiter = loads[lease]?.takeLoadingWaiter() {
-            loads[lease]?.lending?.leaseholders.insert(waiter)
-            return effects.append(.lend(waiter, lease: lease))
+            loads[lease]?.grants?.leaseholders.insert(waiter)
+            return effects.append(.grant(waiter, lease: lease))
         }
-        guard let load = loads[lease], let grants = load.lending, grants.leaseholders.isEmpty else { return }
-        loads[lease]?.lending = nil
+        guard let load = loads[lease], let grants = load.grants, grants.leaseholders.isEmpty else { return }
+        loads[lease]?.grants = nil
         // Without a loader this load cannot succeed, so later callers must start a new one.
         if !grants.hasLoader, newest[load.key] == lease { newest[load.key] = nil }
         effects.append(.noWaiterCanLoad(lease: lease))
     }
 
     /// Grants the lease to a second waiter if the first is slow.
-    private mutating func lendSecond(_ lease: Stamp, _ now: Instant, _ effects: inout [Effect]) {
-        guard let second = loads[lease]?.lending?.secondLeaseAt, second <= now, let waiter = loads[lease]?.takeLoadingWaiter() else {
+    private mutating func grantSecondLease(_ lease: Stamp, _ now: Instant, _ effects: inout [Effect]) {
+        guard let second = loads[lease]?.grants?.secondLeaseAt, second <= now, let waiter = loads[lease]?.takeLoadingWaiter() else {
             return
         }
-        loads[lease]?.lending?.secondLeaseAt = nil
-        loads[lease]?.lending?.leaseholders.insert(waiter)
-        effects.append(.lend(waiter, lease: lease))
+        loads[lease]?.grants?.secondLeaseAt = nil
+        loads[lease]?.grants?.leaseholders.insert(waiter)
+        effects.append(.grant(waiter, lease: lease))
     }
 
     private mutating func start(_ lease: Stamp, _ load: Load, _ effects: inout [Effect]) {
@@ -262,7 +262,7 @@ package struct LoadCoalescer: Sendable {
         guard let load = loads.removeValue(forKey: lease) else { return nil }
         if newest[load.key] == lease { newest[load.key] = nil }
         for waiter in load.waiters { leases[waiter] = nil }
-        for leaseholder in load.lending?.leaseholders ?? [] { leases[leaseholder] = nil }
+        for leaseholder in load.grants?.leaseholders ?? [] { leases[leaseholder] = nil }
         return load
     }
 }

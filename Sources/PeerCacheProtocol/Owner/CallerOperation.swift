@@ -18,9 +18,9 @@ package struct CallerOperation: Sendable {
 
     package enum Step: Hashable, Sendable {
         /// Send the request to the key's owner, which may be this peer.
-        case ask(PeerID)
+        case send(PeerID)
         /// Read from the replicas, because the owner is not responding.
-        case askReplicas(of: PeerID)
+        case readReplicas(of: PeerID)
         /// Wait for a new placement, or for a connection to the given peer.
         case wait(for: PeerID?, nanoseconds: Int64)
         /// End a read with this peer's loader, if it has one.
@@ -29,7 +29,7 @@ package struct CallerOperation: Sendable {
     }
 
     package enum Event: Hashable, Sendable {
-        case begins
+        case started
         /// The peer does not own the key, or does not serve its slot yet. `isAgreed` is true if it has the same placement.
         case refused(isAgreed: Bool)
         /// This peer owns the key but is not authoritative, and waiting for that to change is not worthwhile.
@@ -67,11 +67,11 @@ package struct CallerOperation: Sendable {
     private let kind: Kind
     private let startedAt: Int64
     package let deadline: Int64
-    private var asked: PeerID?
+    private var target: PeerID?
     /// The step that follows if the current wait times out. If it is `nil`, the owner is asked again.
     private var stepAfterTimeout: Step?
-    private var silence = TransportFailure.unreachable
-    private var hasAskedAgain = false, hasWaited = false, wasTooLate = false
+    private var lastFailure = TransportFailure.unreachable
+    private var hasRetried = false, hasWaited = false, wasTooLate = false
     private var unansweredWrites = 0
 
     /// Whether an earlier attempt may have taken effect.
@@ -88,48 +88,48 @@ package struct CallerOperation: Sendable {
     package mutating func next(after event: Event, owner: PeerID?, now: Int64) -> Step {
         let hasTime = now < deadline
         switch event {
-        case .begins: return ask(owner)
+        case .started: return send(owner)
         case .notAuthoritative: return giveUp
         case .waited(let wasSignalled):
             if !wasSignalled, let stepAfterTimeout { return stepAfterTimeout }
-            return hasTime ? ask(owner) : giveUp
+            return hasTime ? send(owner) : giveUp
         case .refused(let isAgreed):
             guard hasTime else { return giveUp }
             // The first retries are quick, because a takeover usually fetches the slot within one round trip.
             let backoff = min(max((now - startedAt) / 4, (isAgreed ? 2 : 20) * Self.millisecond), 50 * Self.millisecond)
             return wait(for: nil, backoff, now)
-        case .conflict: return hasTime ? ask(owner) : giveUp
+        case .conflict: return hasTime ? send(owner) : giveUp
         case .tooLate:
             defer { wasTooLate = true }
-            return wasTooLate || !hasTime ? .fail : ask(owner)
+            return wasTooLate || !hasTime ? .fail : send(owner)
         case .unanswered(let failure, let mayHaveWritten):
-            self.silence = failure
-            guard let asked else { return giveUp }
+            self.lastFailure = failure
+            guard let target else { return giveUp }
             if case .read = kind {
-                if failure == .timedOut || hasAskedAgain || !hasTime { return .askReplicas(of: asked) }
-                hasAskedAgain = true
+                if failure == .timedOut || hasRetried || !hasTime { return .readReplicas(of: target) }
+                hasRetried = true
                 // There may be a new connection already.
-                return wait(for: asked, 0, now, otherwise: .askReplicas(of: asked))
+                return wait(for: target, 0, now, otherwise: .readReplicas(of: target))
             }
             if mayHaveWritten { unansweredWrites += 1 }
             guard hasTime, unansweredWrites < (kind == .update ? 1 : Self.maxUnanswered) else { return .fail }
-            return wait(for: failure == .timedOut ? nil : asked, .max, now, otherwise: .fail)
+            return wait(for: failure == .timedOut ? nil : target, .max, now, otherwise: .fail)
         case .missedAtReplicas(let isReached):
             guard isReached, !hasWaited, hasTime else { return .load }
             hasWaited = true
             // The owner has just joined and is about to connect, or has just crashed and is about to be replaced.
             let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
-            if silence != .timedOut { return wait(for: asked, waitsForSuccessor ? .max : Self.typicalFailover, now) }
+            if lastFailure != .timedOut { return wait(for: target, waitsForSuccessor ? .max : Self.typicalFailover, now) }
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)
         }
     }
 
     private var giveUp: Step { if case .read = kind { .load } else { .fail } }
 
-    private mutating func ask(_ owner: PeerID?) -> Step {
+    private mutating func send(_ owner: PeerID?) -> Step {
         guard let owner else { return giveUp }
-        asked = owner
-        return .ask(owner)
+        target = owner
+        return .send(owner)
     }
 
     private mutating func wait(for peer: PeerID?, _ nanoseconds: Int64, _ now: Int64, otherwise: Step? = nil) -> Step {

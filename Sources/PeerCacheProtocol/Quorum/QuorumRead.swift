@@ -7,9 +7,9 @@ package import PeerCacheCore
 package struct QuorumRead: Sendable {
     package enum Step: Hashable, Sendable {
         /// Query these voters. The first few are queried concurrently.
-        case ask([Int])
+        case query([Int])
         /// Fetch the value from this voter, which reported the newest entry.
-        case askForValue(Int)
+        case fetchValue(Int)
         /// Write the value back to these voters, and wait for their acknowledgements.
         case write(Stamp, to: [Int])
         case wait
@@ -56,41 +56,41 @@ package struct QuorumRead: Sendable {
     package private(set) var version: UInt64 = 0
 
     private enum Voter: Sendable, Equatable {
-        case unasked, asked, failed
+        case idle, queried, failed
         case answered(Response)
     }
 
     private let scheme: QuorumScheme
-    private let answersMin: Int
+    private let responsesMin: Int
     private var voters: [Voter]
     private enum Write: Sendable, Equatable { case none, sent(version: UInt64), failed }
     /// The state of the write-back to each voter.
     private var writes: [Write]
     /// The voter from which the value is being fetched.
-    private var asking: Int?
+    private var fetchingFrom: Int?
     /// The voters that have already been asked for the value.
     private var tried: [Int] = []
 
     /// - Parameters:
     ///   - voters: The number of voters in the slot's list.
-    ///   - answersMin: The number of responses needed to report a miss. It is raised to at least R.
-    package init(_ scheme: QuorumScheme, voters: Int, answersMin: Int = 0) {
+    ///   - responsesMin: The number of responses needed to report a miss. It is raised to at least R.
+    package init(_ scheme: QuorumScheme, voters: Int, responsesMin: Int = 0) {
         self.scheme = scheme
-        self.answersMin = max(answersMin, scheme.readFrom)
-        self.voters = Array(repeating: .unasked, count: max(0, voters))
+        self.responsesMin = max(responsesMin, scheme.readFrom)
+        self.voters = Array(repeating: .idle, count: max(0, voters))
         writes = Array(repeating: .none, count: max(0, voters))
     }
 
     package mutating func answered(_ voter: Int, _ response: Response) {
         guard voters.indices.contains(voter) else { return }
-        if asking == voter { asking = nil }
+        if fetchingFrom == voter { fetchingFrom = nil }
         voters[voter] = .answered(response)
     }
 
     /// Records that a voter did not respond, abstained, or did not store the write-back.
     package mutating func failed(_ voter: Int) {
         guard voters.indices.contains(voter) else { return }
-        if asking == voter { asking = nil }
+        if fetchingFrom == voter { fetchingFrom = nil }
         if case .sent = writes[voter] { writes[voter] = .failed }
         if case .answered = voters[voter] { return }  // Its earlier response is still valid.
         voters[voter] = .failed
@@ -109,31 +109,31 @@ package struct QuorumRead: Sendable {
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
     package mutating func queryRemainingVoters() -> [Int] { take(voters.count) }
 
-    /// Returns the next step. The machine assumes that the caller carries out every `.ask` and `.write`.
+    /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
         let responses = voters.enumerated().compactMap { position, voter -> (Int, Response)? in
             if case .answered(let response) = voter { (position, response) } else { nil }
         }
         let highest = responses.map(\.1.latestKnownStamp).max() ?? .zero
         guard let newest = responses.map(\.1).filter(\.hasEntry).max(by: { $0.isOlder(than: $1) }) else {
-            if responses.count >= answersMin { return .miss(latestKnownStamp: highest) }
-            return askMore(max(scheme.votersMin, answersMin) - responses.count, otherwise: .noQuorum)
+            if responses.count >= responsesMin { return .miss(latestKnownStamp: highest) }
+            return queryMore(max(scheme.votersMin, responsesMin) - responses.count, otherwise: .noQuorum)
         }
         let stamp = newest.latestKnownStamp
         // A voter with a higher watermark may have dropped a newer value, so it cannot confirm this one.
         guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
             let wanted = responses.count >= scheme.votersMin ? voters.count : scheme.votersMin - responses.count
-            return askMore(wanted, otherwise: missed(responses.count, highest))
+            return queryMore(wanted, otherwise: missed(responses.count, highest))
         }
         let source = responses.first { $0.1.isSame(as: newest) && ($0.1.hasValue || $0.1.isTombstone) }
         guard let source else {
-            if asking != nil { return .wait }
+            if fetchingFrom != nil { return .wait }
             guard let candidate = responses.first(where: { $0.1.isSame(as: newest) && !tried.contains($0.0) }) else {
                 return missed(responses.count, highest)
             }
             tried.append(candidate.0)
-            asking = candidate.0
-            return .askForValue(candidate.0)
+            fetchingFrom = candidate.0
+            return .fetchValue(candidate.0)
         }
         if responses.count(where: { $0.1.isNotOlder(than: newest) }) >= scheme.ackedBy {
             return source.1.isTombstone ? .miss(latestKnownStamp: highest) : .hit(stamp, valueFrom: source.0)
@@ -150,21 +150,21 @@ package struct QuorumRead: Sendable {
     }
 
     private func missed(_ responseCount: Int, _ highest: Stamp) -> Step {
-        responseCount >= answersMin ? .miss(latestKnownStamp: highest) : .noQuorum
+        responseCount >= responsesMin ? .miss(latestKnownStamp: highest) : .noQuorum
     }
 
-    private mutating func askMore(_ count: Int, otherwise: Step) -> Step {
-        let waiting = voters.count { $0 == .asked }
+    private mutating func queryMore(_ count: Int, otherwise: Step) -> Step {
+        let waiting = voters.count { $0 == .queried }
         if waiting >= count { return .wait }
         let more = take(count - waiting)
         if more.isEmpty { return waiting > 0 ? .wait : otherwise }
-        return .ask(more)
+        return .query(more)
     }
 
     private mutating func take(_ count: Int) -> [Int] {
         var taken: [Int] = []
-        for position in voters.indices where taken.count < count && voters[position] == .unasked {
-            voters[position] = .asked
+        for position in voters.indices where taken.count < count && voters[position] == .idle {
+            voters[position] = .queried
             taken.append(position)
         }
         return taken

@@ -7,7 +7,7 @@ package import PeerCacheCore
 package struct QuorumWrite: Sendable {
     package enum Step: Hashable, Sendable {
         /// Ask these voters for their latest known stamps.
-        case ask([Int])
+        case query([Int])
         /// Mint a stamp above this one and call ``minted(_:)``.
         case mint(above: Stamp)
         /// Send the write to all voters.
@@ -17,11 +17,11 @@ package struct QuorumWrite: Sendable {
         /// Too few voters can respond. The write may have taken effect if a stamp was minted.
         case noQuorum
         /// Too many voters can never store this write, so retrying under this placement is pointless.
-        case forgotten(Stamp)
+        case unstorable(Stamp)
     }
 
-    private enum Voter: Sendable { case unasked, asked, failed, answered }
-    private enum Ack: Sendable { case none, refused, forgotten, acknowledged }
+    private enum Voter: Sendable { case idle, queried, failed, answered }
+    private enum Ack: Sendable { case none, refused, unstorable, acknowledged }
 
     private let scheme: QuorumScheme
     private var voters: [Voter]
@@ -34,7 +34,7 @@ package struct QuorumWrite: Sendable {
     /// - Parameter stamp: The stamp of a lease or of an attempt under an earlier placement, or `nil` to mint a new one.
     package init(_ scheme: QuorumScheme, voters: Int, stamp: Stamp?) {
         self.scheme = scheme
-        self.voters = Array(repeating: .unasked, count: max(0, voters))
+        self.voters = Array(repeating: .idle, count: max(0, voters))
         self.stamp = stamp
         acks = Array(repeating: .none, count: max(0, voters))
     }
@@ -60,14 +60,14 @@ package struct QuorumWrite: Sendable {
     package mutating func refused(_ voter: Int) { note(.refused, voter) }
 
     /// Records that a voter cannot store the write. This is final, because its watermark has reached the stamp, which retries keep.
-    package mutating func recordUnstorable(_ voter: Int) { note(.forgotten, voter) }
+    package mutating func recordUnstorable(_ voter: Int) { note(.unstorable, voter) }
 
     private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
     package mutating func queryRemainingVoters() -> [Int] { stamp == nil ? take(voters.count) : [] }
 
-    /// Returns the next step. The machine assumes that the caller carries out every `.ask` and `.write`.
+    /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
         guard voters.count >= scheme.votersMin else { return .noQuorum }
         if let stamp {
@@ -75,24 +75,24 @@ package struct QuorumWrite: Sendable {
                 isWritten = true
                 return .write(stamp)
             }
-            let ackCount = acks.count { $0 == .acknowledged }, unstorable = acks.count { $0 == .forgotten }
+            let ackCount = acks.count { $0 == .acknowledged }, unstorable = acks.count { $0 == .unstorable }
             if ackCount >= scheme.ackedBy { return .done(stamp) }
-            if acks.count - unstorable < scheme.ackedBy { return .forgotten(stamp) }
+            if acks.count - unstorable < scheme.ackedBy { return .unstorable(stamp) }
             return ackCount + acks.count { $0 == .none } < scheme.ackedBy ? .noQuorum : .wait
         }
         let responseCount = voters.count { $0 == .answered }
         if responseCount >= scheme.readFrom { return .mint(above: highest) }
-        let waiting = voters.count { $0 == .asked }
+        let waiting = voters.count { $0 == .queried }
         if responseCount + waiting >= scheme.readFrom { return .wait }
         let more = take(scheme.readFrom - responseCount - waiting)
         if more.isEmpty { return waiting > 0 ? .wait : .noQuorum }
-        return .ask(more)
+        return .query(more)
     }
 
     private mutating func take(_ count: Int) -> [Int] {
         var taken: [Int] = []
-        for position in voters.indices where taken.count < count && voters[position] == .unasked {
-            voters[position] = .asked
+        for position in voters.indices where taken.count < count && voters[position] == .idle {
+            voters[position] = .queried
             taken.append(position)
         }
         return taken

@@ -26,7 +26,7 @@ extension VoterMachine {
         /// The peers in `left` that did vote, grouped by placement.
         var voted: [Voted] = []
         /// The number of voters that have left the list and discarded the slot, because all voters of a later list were voting.
-        var forgot = 0
+        var discarded = 0
     }
 
     private func summary(of list: VoterList, _ slot: Slot) -> ListSummary {
@@ -43,7 +43,7 @@ extension VoterMachine {
             guard discardedAt <= own?.adoptedAt ?? 0 else {
                 // A peer drops the list when it discards the slot. If it still reports the list, then it discarded the slot earlier, and
                 // the reported time was rounded up (``SlotsSince``).
-                if own?.adoptedAt ?? 0 == 0 { summary.forgot += 1 }
+                if own?.adoptedAt ?? 0 == 0 { summary.discarded += 1 }
                 continue
             }
             summary.left.append(peer)
@@ -99,7 +99,7 @@ extension VoterMachine {
             let quorum = quorum(list)
             if summary.idle >= quorum || (list.since != 0 && list.since < latest) { continue }
             if !list.closers.isEmpty, list.closers.allSatisfy({ closed.contains($0) }) { continue }
-            guard summary.left.count + summary.forgot >= quorum else { return .wait }
+            guard summary.left.count + summary.discarded >= quorum else { return .wait }
             isOpen = true
             let settled = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
             for peers in settled.isEmpty ? [summary.left] : Array(settled) {
@@ -129,7 +129,7 @@ extension VoterMachine {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
         since = max(since, latest)
         // Return early if possible, because this runs for each slot of each response.
-        guard leastSince < latest else { return }
+        guard minSince < latest else { return }
         for peer in present {
             guard let peerState = responses[peer], peerState.sealed.contains(slot), peerState.since > 0, peerState.since < latest else {
                 continue
@@ -140,7 +140,7 @@ extension VoterMachine {
     }
 
     /// A cheap check of whether the responses might be sufficient. It runs for each slot of each response.
-    func mayBeEnough(_ slot: Slot) -> Bool {
+    func mayHaveQuorum(_ slot: Slot) -> Bool {
         let latest = lists[slot.index].lists.reduce(0) { max($0, $1.since) }
         return lists[slot.index].lists.allSatisfy { list in
             !list.closers.isEmpty || (list.since != 0 && list.since < latest)

@@ -36,13 +36,13 @@ extension VoterMachine {
 
     /// Repeats the seals periodically, because a peer that was not voting when it responded may be voting now.
     mutating func repeatSeals() {
-        guard nonVotingCount > 0, askAgainAt.map({ $0 <= now }) ?? true else { return }
-        askAgainAt = now + pause(configuration.sealInterval)
+        guard nonVotingCount > 0, resealAt.map({ $0 <= now }) ?? true else { return }
+        resealAt = now + pause(configuration.sealInterval)
         guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
-        timesAsked += 1
+        resealCount += 1
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
             // Every eighth round goes to all members, in case the voters do not know enough.
-            for peer in timesAsked % 8 == 0 ? present : recipients(slot) { pendingSeals.insert(slot, for: peer) }
+            for peer in resealCount % 8 == 0 ? present : recipients(slot) { pendingSeals.insert(slot, for: peer) }
         }
     }
 
@@ -76,7 +76,7 @@ extension VoterMachine {
             retryAt[peer] = now + configuration.retryAfter
             return
         }
-        let voted = response.voting.subtracting(response.founding).union(response.founded)
+        let voted = response.voting.subtracting(response.bootstrapped).union(response.previouslyVoted)
         self.previouslyVotedSlots.formUnion(voted.intersection(slots))
         note(response, of: peer, about: slots)
         for slot in slots.slots where assignedSlots.contains(slot) && !voting.contains(slot) { evaluate(slot, &effects) }
@@ -87,7 +87,7 @@ extension VoterMachine {
         peerState.sealed.formUnion(slots)
         peerState.since = max(peerState.since, response.since)
         peerState.voting.formUnion(response.voting.intersection(slots))
-        peerState.bootstrappedSlots.formUnion(response.founding.intersection(slots))
+        peerState.bootstrappedSlots.formUnion(response.bootstrapped.intersection(slots))
         peerState.empty.formUnion(response.empty.intersection(slots))
         peerState.note(response.discardTimes, of: slots)
         for open in response.lists where open.list.adoptedAt > 0 {
@@ -98,7 +98,7 @@ extension VoterMachine {
             }
         }
         responses[peer] = peerState
-        leastSince = responses.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
+        minSince = responses.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
         var changed = SlotSet()
         for open in response.lists {
             for slot in open.slots where slots.contains(slot) && !voting.contains(slot) {
@@ -137,7 +137,7 @@ extension VoterMachine {
             return fetch(slot, from: chosen)
         }
         bootstrappedSlots.remove(slot)
-        guard mayBeEnough(slot) else { return }
+        guard mayHaveQuorum(slot) else { return }
         propagateVoteTimes(slot)
         switch decide(slot) {
         case .wait: return

@@ -48,11 +48,11 @@ package struct VoterMachine: Sendable {
     /// For each slot, the clock reading of the latest vote in any response.
     var latestVotes: [UInt64]
     /// The lowest ``PeerResponses/since`` of all peers.
-    var leastSince = UInt64.max
+    var minSince = UInt64.max
     var pendingSeals = SortedMap<PeerID, SlotSet>()
     var retryAt = SortedMap<PeerID, Instant>()
-    var askAgainAt: Instant?
-    var timesAsked = 0
+    var resealAt: Instant?
+    var resealCount = 0
     /// Whether this peer has stopped waiting for voters that have not responded under this placement.
     var hasStoppedWaiting = false
 
@@ -204,7 +204,7 @@ package struct VoterMachine: Sendable {
         placement = next
         (entered, enteredAt) = (now.hlc, now)
         (since, votedAt) = (entered, 0)
-        askAgainAt = now + configuration.sealInterval
+        resealAt = now + configuration.sealInterval
         hasStoppedWaiting = configuration.voterWaitTime <= .zero
         voting = SlotSet()
         fullyMergedSlots = SlotSet()
@@ -213,7 +213,7 @@ package struct VoterMachine: Sendable {
         mayBeOpen = SlotSet()
         responses = SortedMap()
         latestVotes = [UInt64](repeating: 0, count: configuration.slotRange.upperBound)
-        leastSince = .max
+        minSince = .max
         retryAt = SortedMap()
         calls = [:]
         sources = SortedMap()
@@ -246,9 +246,9 @@ package struct VoterMachine: Sendable {
         guard take(seal) else { return nil }
         since = max(since, seal.since)
         response.since = since
-        response.founded = previouslyVotedSlots.intersection(seal.slots)
+        response.previouslyVoted = previouslyVotedSlots.intersection(seal.slots)
         response.empty = seal.slots.subtracting(storedSlots)
-        response.founding = bootstrappedSlots.intersection(response.voting)
+        response.bootstrapped = bootstrappedSlots.intersection(response.voting)
         var groups = ListGroups()
         for slot in seal.slots.slots {
             groups.add(lists[slot.index], slot)

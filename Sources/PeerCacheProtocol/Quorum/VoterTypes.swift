@@ -80,9 +80,9 @@ package struct SealResponse: Hashable, Sendable {
     /// The time that the peer will report for this placement (``VoterList/since``). Older versions of the library send zero.
     package var since: UInt64 = 0
     /// The slots that the peer knows to have had a vote under an earlier placement.
-    package var founded = SlotSet()
+    package var previouslyVoted = SlotSet()
     /// The slots that the peer bootstrapped. Such a vote does not prevent other peers from bootstrapping them too.
-    package var founding = SlotSet()
+    package var bootstrapped = SlotSet()
     /// The slots for which the peer has no data.
     package var empty = SlotSet()
 

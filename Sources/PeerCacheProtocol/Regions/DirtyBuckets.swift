@@ -5,7 +5,7 @@ package import PeerCacheCore
 package struct DirtyBuckets: Sendable {
     private var pending = BucketSet(), nextRepeat = BucketSet(), laterRepeat = BucketSet()
     /// The time at which the first bucket was added to ``pending``, and the times at which `nextRepeat` and `laterRepeat` are due.
-    private var pendingSince: Int64 = 0, againAt = Int64.max, laterAt = Int64.max
+    private var pendingSince: Int64 = 0, nextRepeatAt = Int64.max, laterRepeatAt = Int64.max
     /// The buckets in flight. `new` has those sent for the first time, and `old` has the repeats.
     private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
     /// The second invalidation is delayed by as long as the first one was, up to this limit.
@@ -33,11 +33,11 @@ package struct DirtyBuckets: Sendable {
     /// Returns the buckets to send now, or `nil` if none are due or a request is in flight. After sending them, the caller must call
     /// ``acknowledge(at:lag:)`` or ``requeue(at:)``.
     package mutating func take(at now: Int64) -> BucketSet? {
-        guard inFlight == nil, !pending.isEmpty || now >= againAt else { return nil }
+        guard inFlight == nil, !pending.isEmpty || now >= nextRepeatAt else { return nil }
         var both = pending, old = BucketSet()
-        if now >= againAt {
+        if now >= nextRepeatAt {
             old = nextRepeat
-            (nextRepeat, againAt, laterRepeat, laterAt) = (laterRepeat, laterAt, BucketSet(), .max)
+            (nextRepeat, nextRepeatAt, laterRepeat, laterRepeatAt) = (laterRepeat, laterRepeatAt, BucketSet(), .max)
             both.formUnion(old)
         }
         inFlight = (pending, pendingSince, old)
@@ -50,21 +50,21 @@ package struct DirtyBuckets: Sendable {
     package mutating func acknowledge(at now: Int64, lag: Int64) {
         guard let sent = inFlight else { return }
         inFlight = nil
-        scheduleRepeat(sent.new, late: now - sent.since, lag: lag, at: now)
+        scheduleRepeat(sent.new, delay: now - sent.since, lag: lag, at: now)
     }
 
     /// Schedules the second invalidation of buckets that were just invalidated.
     /// - Parameters:
-    ///   - late: How long the first invalidation was delayed.
+    ///   - delay: How long the first invalidation was delayed.
     ///   - lag: The same as in ``acknowledge(at:lag:)``.
-    package mutating func scheduleRepeat(_ buckets: BucketSet, late: Int64, lag: Int64, at now: Int64) {
+    package mutating func scheduleRepeat(_ buckets: BucketSet, delay: Int64, lag: Int64, at now: Int64) {
         if buckets.isEmpty { return }
-        let time = now + max(lag, min(late, Self.maxRepeatDelay))
+        let time = now + max(lag, min(delay, Self.maxRepeatDelay))
         // Do not postpone buckets that are already scheduled, or steady writes would delay them forever.
-        if nextRepeat.isEmpty || time == againAt {
-            (nextRepeat, againAt) = (nextRepeat.union(buckets), time)
+        if nextRepeat.isEmpty || time == nextRepeatAt {
+            (nextRepeat, nextRepeatAt) = (nextRepeat.union(buckets), time)
         } else {
-            (laterRepeat, laterAt) = (laterRepeat.union(buckets), laterRepeat.isEmpty ? time : max(laterAt, time))
+            (laterRepeat, laterRepeatAt) = (laterRepeat.union(buckets), laterRepeat.isEmpty ? time : max(laterRepeatAt, time))
         }
     }
 

@@ -6,7 +6,7 @@ package struct BatchContext {
     /// Returns the local cache with this name. Entries of unknown caches are skipped.
     package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
     /// Whether this peer is a replica of the slot for the cache.
-    package var holds: (CacheIndex, Slot) -> Bool
+    package var isReplica: (CacheIndex, Slot) -> Bool
     /// Whether the source is authoritative for the cache, so that its watermarks and missing entries are meaningful.
     package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
@@ -17,12 +17,12 @@ package struct BatchContext {
     package var dropsUnknown: Bool
 
     package init(
-        cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?, holds: @escaping (CacheIndex, Slot) -> Bool,
+        cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?, isReplica: @escaping (CacheIndex, Slot) -> Bool,
         isSourceAuthoritative: @escaping (CacheIndex, Slot) -> Bool = { _, _ in true },
         hash: @escaping (CacheIndex, UnsafeRawBufferPointer) -> UInt64, accepts: @escaping (Stamp) -> Bool, now: Tick,
         dropsUnknown: Bool = false
     ) {
-        (self.cache, self.holds, self.hash, self.accepts, self.now) = (cache, holds, hash, accepts, now)
+        (self.cache, self.isReplica, self.hash, self.accepts, self.now) = (cache, isReplica, hash, accepts, now)
         self.dropsUnknown = dropsUnknown
         self.isSourceAuthoritative = isSourceAuthoritative
     }
@@ -49,7 +49,7 @@ package struct BatchContext {
     /// arrival raises the watermark, which would reject the older ones.
     func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [(entry: WireEntry, id: KeyID)] {
         bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
-            guard let cache = caches[entry.cache], holds(cache, Slot(containing: bucket.index)) else { return nil }
+            guard let cache = caches[entry.cache], isReplica(cache, Slot(containing: bucket.index)) else { return nil }
             let id = KeyID(hash: hash(cache, entry.key), cache: cache)
             guard id.bucket == bucket.index, accepts(entry.stamp) else {
                 refused += 1
@@ -84,7 +84,7 @@ package struct TransferBatchResult {
     package var bytes = 0
     /// The newer values that were too large for the batch, and must be fetched individually.
     package var deferred: [Deferred] = []
-    /// The watermarks to raise with ``ByteStore/raiseFloor(_:)`` once the deferred values have arrived.
+    /// The watermarks to raise with ``ByteStore/raiseWatermark(_:)`` once the deferred values have arrived.
     package var watermarks: [PendingWatermark] = []
     /// The number of items that were rejected because of a future stamp or a wrong slot.
     package var refused = 0
@@ -119,7 +119,7 @@ extension ByteStore {
                     var cacheWatermarks: [(CacheIndex, Stamp)] = []
                     let bucketWatermark = readBucket(
                         index, now: now, withExpired: withExpired, valueBytesMax: { batch.valueBytesMax },
-                        gathered: { cacheWatermarks.append(($0, $1)) }
+                        cacheWatermark: { cacheWatermarks.append(($0, $1)) }
                     ) { id, key, info, value in
                         if info.stamp.clock >= since { batch.add(id.cache, key, value, info) { name(id.cache) } }
                     }
@@ -166,7 +166,7 @@ extension ByteStore {
         var result = TransferBatchResult(bytes: batch.count)
         let slots = Set(request.slots.map(\.index))  // Used only for lookups.
         var caches: [CacheIndex?]?
-        (result.slots, result.next) = try PayloadDecoder.page(batch) { bucket, names in
+        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, names in
             let known = caches ?? names.map(context.cache)
             caches = known
             let slot = Slot(containing: bucket.index)
@@ -216,16 +216,16 @@ extension ByteStore {
     }
 
     /// Repairs a bucket by taking the newer entries from another replica's batch.
-    /// - Parameter ship: Receives each entry that is newer here, or that the other replica lacks and has not dropped. Its content is the
+    /// - Parameter send: Receives each entry that is newer here, or that the other replica lacks and has not dropped. Its content is the
     ///   tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
     package func repair(
         _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, _ context: BatchContext,
-        ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
+        send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(bytes: batch.count)
         var remoteEntries: [OwnedKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
         var bucketWatermark = Stamp.zero
-        _ = try PayloadDecoder.page(batch) { found, names in
+        _ = try PayloadDecoder.transferBatch(batch) { found, names in
             guard found.index == bucket else { return result.refused += 1 }
             bucketWatermark = found.watermark
             for (entry, id) in context.entries(found, names.map(context.cache), refused: &result.refused) {
@@ -236,10 +236,10 @@ extension ByteStore {
         _ = readBucket(bucket, now: context.now, valueBytesMax: { .max }) { id, key, info, content in
             guard let content else { return }
             guard let remote = remoteEntries[OwnedKey(cache: id.cache, bytes: Array(key))] else {
-                return info.stamp > bucketWatermark ? ship(id, key, info, content) : ()
+                return info.stamp > bucketWatermark ? send(id, key, info, content) : ()
             }
             let version = sourceVersion(info.split(content).value, id.cache)
-            if version != remote.version ? version > remote.version : info.stamp > remote.stamp { ship(id, key, info, content) }
+            if version != remote.version ? version > remote.version : info.stamp > remote.stamp { send(id, key, info, content) }
         }
         return result
     }

@@ -19,7 +19,7 @@ extension ByteStore {
         var result = TransferBatchResult(bytes: batch.count)
         var caches: [CacheIndex?]?, watermarks: [CacheIndex: Stamp] = [:]
         var listed = Set<BucketIndex>()  // Used only for lookups.
-        (result.slots, result.next) = try PayloadDecoder.page(batch) { bucket, names in
+        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, names in
             if caches == nil { for (name, stamp) in bucket.watermarks { if let cache = context.cache(name) { watermarks[cache] = stamp } } }
             let known = caches ?? names.map(context.cache)
             caches = known
@@ -48,7 +48,7 @@ extension ByteStore {
             }
             let last = TransferBatchResult.PendingWatermark(
                 bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: watermark, tombstones: tombstones)
-            if result.deferred.count > deferredBefore { result.watermarks.append(last) } else { raiseFloor(last) }
+            if result.deferred.count > deferredBefore { result.watermarks.append(last) } else { raiseWatermark(last) }
         }
 
         // A batch omits the buckets that are empty at the source.
@@ -172,7 +172,7 @@ extension ByteStore {
     }
 
     /// Applies the source's watermark to a bucket whose entries have all arrived.
-    package func raiseFloor(_ watermark: TransferBatchResult.PendingWatermark) {
+    package func raiseWatermark(_ watermark: TransferBatchResult.PendingWatermark) {
         raiseWatermark(of: watermark.bucket, to: watermark.stamp, cacheWatermark: watermark.cacheWatermarks)
         watermark.tombstones.forEach(discard)
     }

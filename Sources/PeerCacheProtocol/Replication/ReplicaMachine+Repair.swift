@@ -36,7 +36,7 @@ extension ReplicaMachine {
         for (peer, slots) in slotsByPeer {
             for part in slots.slots.slices(of: PullRequest.slotsMax) {
                 let buckets = part.flatMap { BucketIndex.all(of: $0) }
-                ask(.compare(buckets), of: peer, as: .compare(peer, buckets, isSecond: false), &effects)
+                send(.compare(buckets), to: peer, as: .compare(peer, buckets, isSecond: false), &effects)
             }
         }
     }
@@ -100,7 +100,7 @@ extension ReplicaMachine {
         suspects.removeAll { !$0.isConfirmed && $0.dueAt <= now }
         for (peer, buckets) in due where present.contains(peer) {
             for part in buckets.slices(of: BucketSummary.countMax).map(Array.init) {
-                ask(.compare(part), of: peer, as: .compare(peer, part, isSecond: true), &effects)
+                send(.compare(part), to: peer, as: .compare(peer, part, isSecond: true), &effects)
             }
         }
     }
@@ -110,7 +110,7 @@ extension ReplicaMachine {
             let difference = suspects.remove(at: position)
             guard present.contains(difference.peer) else { continue }
             repairsRunning += 1
-            ask(.repair(difference.bucket), of: difference.peer, as: .repair(difference.peer, difference.bucket), &effects)
+            send(.repair(difference.bucket), to: difference.peer, as: .repair(difference.peer, difference.bucket), &effects)
         }
     }
 }

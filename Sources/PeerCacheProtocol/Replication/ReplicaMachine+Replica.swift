@@ -55,7 +55,7 @@ extension ReplicaMachine {
         polls.removeAll { _, poll in poll.slots.isEmpty && poll.call == nil }
         for owner in polls.keys {
             guard let poll = polls[owner], poll.call == nil, poll.dueAt <= now else { continue }
-            let id = ask(.report(poll.slots, placement: placement.digest), of: owner, as: .ownerReport(owner, poll.slots), &effects)
+            let id = send(.report(poll.slots, placement: placement.digest), to: owner, as: .ownerReport(owner, poll.slots), &effects)
             for slot in poll.slots.slots { states[slot].call = id }
             polls.change(owner) { ($0.call, $0.sentAt) = (id, now) }
         }
@@ -153,7 +153,7 @@ extension ReplicaMachine {
             for slot in slots.slots {
                 if mayBeSuccessor(peer, in: slot) { missed.insert(slot, for: peer) } else { due.insert(slot) }
             }
-            if !due.isEmpty { ask(.missed(due, placement: placement.digest), of: peer, as: .missed(peer, due), &effects) }
+            if !due.isEmpty { send(.missed(due, placement: placement.digest), to: peer, as: .missed(peer, due), &effects) }
         }
     }
 }

@@ -56,12 +56,12 @@ extension ReplicaMachine {
         }
         if round.owned.isEmpty { newMembers = [] }
         if round.slots.isEmpty { previousOwners = [] }
-        for peer in newMembers + membersToAsk(about: round.slots) { round.pending[peer] = .due(now + delay) }
+        for peer in newMembers + membersToQuery(about: round.slots) { round.pending[peer] = .due(now + delay) }
         takeover = round.slots.isEmpty && round.pending.isEmpty ? nil : round
     }
 
     /// In a large cluster, only the previous owners, the members in the slots' preference lists and the leaving members can have copies.
-    private func membersToAsk(about slots: SlotSet) -> [PeerID] {
+    private func membersToQuery(about slots: SlotSet) -> [PeerID] {
         if slots.isEmpty { return [] }
         if present.count <= Self.smallCluster { return present }
         var listed = Set<UInt16>()  // Used only for lookups.
@@ -103,7 +103,7 @@ extension ReplicaMachine {
         for (peer, request) in round.pending {
             guard case .due(let time) = request, time <= now else { continue }
             let slots = newMembers.contains(peer) ? round.owned : round.slots
-            let id = ask(.report(slots, placement: placement.digest), of: peer, as: .takeoverReport(peer, slots), &effects)
+            let id = send(.report(slots, placement: placement.digest), to: peer, as: .takeoverReport(peer, slots), &effects)
             takeover?.pending[peer] = .sent(id)
         }
         guard round.pending.isEmpty else { return }

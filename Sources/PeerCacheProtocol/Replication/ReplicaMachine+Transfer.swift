@@ -90,7 +90,7 @@ extension ReplicaMachine {
             if mode.isReplacement { effects.append(.store(slot, .beginReplacement)) }
         }
         let message = Request.pull(request, since: since, placement: placement.digest)
-        let id = ask(message, of: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
+        let id = send(message, to: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
         for slot in slots { states[slot].call = id }
         sources.change(peer) { source in
             for slot in slots { source.remove(slot) }
@@ -117,7 +117,7 @@ extension ReplicaMachine {
         }
 
         let current = request.slots.filter { states[$0].call == id }
-        if case .notHeld = response { return sourceLostCopy(of: current, &effects) }
+        if case .noCopy = response { return sourceLostCopy(of: current, &effects) }
         for (position, slot) in request.slots.enumerated() where states[slot].call == id {
             guard var plan = states[slot].plan else { continue }
             if position < finished { plan.steps.removeFirst() }

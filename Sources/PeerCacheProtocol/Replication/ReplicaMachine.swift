@@ -188,7 +188,7 @@ package struct ReplicaMachine: Sendable {
         case missed(PeerID, SlotSet)
     }
 
-    @discardableResult mutating func ask(_ request: Request, of peer: PeerID, as call: Call, _ effects: inout [Effect]) -> CallID {
+    @discardableResult mutating func send(_ request: Request, to peer: PeerID, as call: Call, _ effects: inout [Effect]) -> CallID {
         lastCall += 1
         calls[lastCall] = call
         effects.append(.call(lastCall, request, to: peer))

@@ -67,7 +67,7 @@ extension ReplicaMachine {
         /// A batch has been applied. It finished the first `slots` slots of the request, and the next slot continues at bucket `next`.
         case pulled(slots: Int, next: Int, bytes: Int)
         /// The member no longer has a copy of the first requested slot.
-        case notHeld
+        case noCopy
         case differ([BucketIndex])
         case repaired(bytes: Int)
         /// The call failed.

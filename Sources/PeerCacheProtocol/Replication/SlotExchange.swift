@@ -23,7 +23,7 @@ package struct SlotExchange {
 
     private let store: ByteStore
     private let placement: Placement
-    private let myIndex: Int?
+    private let ownIndex: Int?
     private let caches: [Cache]
     private let byIndex: [CacheIndex: Cache], byName: [[UInt8]: CacheIndex]  // Used only for lookups.
     private let now: Tick
@@ -32,12 +32,12 @@ package struct SlotExchange {
     /// - Parameter accepts: Returns false for a stamp that is too far in the future.
     package init(store: ByteStore, me: PeerID, placement: Placement, caches: [Cache], now: Tick, accepts: @escaping (Stamp) -> Bool) {
         (self.store, self.placement, self.caches, self.now, self.accepts) = (store, placement, caches, now, accepts)
-        myIndex = placement.index(of: me)
+        ownIndex = placement.index(of: me)
         byIndex = Dictionary(caches.map { ($0.index, $0) }) { first, _ in first }
         byName = Dictionary(caches.map { ($0.name, $0.index) }) { first, _ in first }
     }
 
-    private func holds(_ member: Int?, _ cache: CacheIndex, _ slot: Slot) -> Bool {
+    private func isReplica(_ member: Int?, _ cache: CacheIndex, _ slot: Slot) -> Bool {
         byIndex[cache].map { placement.rank(of: member, in: slot) < $0.copies } ?? false
     }
 
@@ -67,7 +67,7 @@ package struct SlotExchange {
     // MARK: Transfer batches
 
     /// Builds a transfer batch. Returns `nil` if the store does not have the first slot.
-    package func page(_ request: PullRequest, withExpired: Bool, since: UInt64 = 0) -> [UInt8]? {
+    package func transferBatch(_ request: PullRequest, withExpired: Bool, since: UInt64 = 0) -> [UInt8]? {
         store.transferBatch(request, now: now, withExpired: withExpired, since: since) { byIndex[$0]?.name ?? [] }
     }
 
@@ -85,7 +85,7 @@ package struct SlotExchange {
     private func context(_ scheme: QuorumScheme?, isRepair: Bool = false) -> BatchContext {
         BatchContext(
             cache: { byName[Array($0)] },
-            holds: { cache, slot in (isRepair || byIndex[cache]?.scheme == scheme) && holds(myIndex, cache, slot) },
+            isReplica: { cache, slot in (isRepair || byIndex[cache]?.scheme == scheme) && isReplica(ownIndex, cache, slot) },
             isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.scheme == scheme } ?? false },
             hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, dropsUnknown: scheme != nil)
     }
@@ -98,26 +98,26 @@ package struct SlotExchange {
         return buckets.compactMap { bucket in
             let slot = Slot(containing: bucket)
             guard isComparable(slot) else { return nil }
-            return store.summary(of: bucket, now: now) { holds(myIndex, $0, slot) && holds(otherIndex, $0, slot) }
+            return store.summary(of: bucket, now: now) { isReplica(ownIndex, $0, slot) && isReplica(otherIndex, $0, slot) }
         }
     }
 
     package func differences(from summaries: [BucketSummary], of other: PeerID, isComparable: (Slot) -> Bool) -> [BucketIndex] {
         let otherIndex = placement.index(of: other)
         return store.differences(from: summaries, now: now, isComplete: isComparable) {
-            holds(myIndex, $0, $1) && holds(otherIndex, $0, $1)
+            isReplica(ownIndex, $0, $1) && isReplica(otherIndex, $0, $1)
         }
     }
 
     /// Takes the newer entries from another peer's batch of one bucket. Returns `nil` if the batch is malformed.
-    /// - Parameter ship: A closure that is called, under the store's lock, with each entry that the other peer should have but lacks.
+    /// - Parameter send: A closure that is called, under the store's lock, with each entry that the other peer should have but lacks.
     package func repair(
         _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, of other: PeerID,
-        ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
+        send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) -> TransferBatchResult? {
         let otherIndex = placement.index(of: other)
         return try? store.repair(bucket, with: batch, context(nil, isRepair: true)) { id, key, info, value in
-            if holds(otherIndex, id.cache, id.slot) { ship(id, key, info, value) }
+            if isReplica(otherIndex, id.cache, id.slot) { send(id, key, info, value) }
         }
     }
 }

@@ -55,14 +55,14 @@ package struct Placement: Sendable {
         guard members.count <= Int(UInt16.max) else { throw .members(members.count) }
         var sorted: [PlacementMember] = []
         for member in members.sorted(by: precedes) where sorted.last?.id != member.id { sorted.append(member) }
-        if sorted.count == 1, sorted[0].weight > 0 { return alone(sorted[0], digest: digest) }
+        if sorted.count == 1, sorted[0].weight > 0 { return single(sorted[0], digest: digest) }
         var builder = PlacementBuilder(members: sorted, ranks: ranks)
         builder.run()
         return Placement(digest: digest, members: sorted, ranks: builder.ranks, table: builder.table)
     }
 
     /// Returns a placement in which one member owns every slot. The member must have a weight.
-    package static func alone(_ member: PlacementMember, digest: UInt64) -> Placement {
+    package static func single(_ member: PlacementMember, digest: UInt64) -> Placement {
         Placement(digest: digest, members: [member], ranks: 1, table: ContiguousArray(repeating: 0, count: Slot.count))
     }
 

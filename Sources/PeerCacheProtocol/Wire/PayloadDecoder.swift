@@ -29,14 +29,14 @@ package enum PayloadDecoder {
 
     /// Calls `body` for each bucket of a transfer batch, with the names of the caches that its entries refer to.
     /// - Returns: The number of requested slots that are finished, and the bucket at which the next slot continues.
-    package static func page(
+    package static func transferBatch(
         _ bytes: UnsafeRawBufferPointer, _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
     ) throws(WireError) -> (slots: Int, next: Int) {
         try unpack(bytes, peercache__page__init) { message throws(WireError) in
             guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
             let names = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
-            try floors(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
+            try cacheWatermarks(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
             func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry { try entry(raw, caches: names.count) }
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
@@ -82,7 +82,7 @@ package enum PayloadDecoder {
         tags: ([LegacyTagRemoval]) -> Void = { _ in }
     ) throws(WireError) -> ReportResponse {
         try unpack(bytes, peercache__claim_answer__init) { message throws(WireError) in
-            try floors(message.floors, message.n_floors, clearWatermark)
+            try cacheWatermarks(message.floors, message.n_floors, clearWatermark)
             tags(try tagRemovals(message.tag_removals))
             var response = ReportResponse(
                 complete: try slots(message.complete), partial: try slots(message.partial), owned: try times(message.owned, message.n_owned)
@@ -101,7 +101,7 @@ package enum PayloadDecoder {
         }
     }
 
-    static func floors(
+    static func cacheWatermarks(
         _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheFloor>?>?, _ count: Int,
         _ body: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) {
@@ -119,7 +119,7 @@ package enum PayloadDecoder {
         }
         return stride(from: 0, to: bytes.count, by: LegacyTagRemoval.wireBytes).map { start in
             LegacyTagRemoval(
-                place: UInt16(littleEndian: bytes.loadUnaligned(fromByteOffset: start, as: UInt16.self)),
+                position: UInt16(littleEndian: bytes.loadUnaligned(fromByteOffset: start, as: UInt16.self)),
                 clock: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: start + 2, as: UInt64.self)))
         }
     }

@@ -37,7 +37,7 @@ package enum PayloadEncoder {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(removals.count * LegacyTagRemoval.wireBytes)
         for removal in removals {
-            bytes.append(littleEndian: removal.place)
+            bytes.append(littleEndian: removal.position)
             bytes.append(littleEndian: removal.clock)
         }
         return bytes

@@ -11,7 +11,7 @@ package struct WireEntry {
         /// The value is too large for the batch, and must be fetched individually.
         case deferred = 2
     }
-    /// The index of the entry's cache in the cache names that ``PayloadDecoder/page(_:_:)`` passes with each bucket.
+    /// The index of the entry's cache in the cache names that ``PayloadDecoder/transferBatch(_:_:)`` passes with each bucket.
     package var cache: Int
     package var key: UnsafeRawBufferPointer
     package var value: UnsafeRawBufferPointer

@@ -14,7 +14,7 @@ package struct WireKeys: Sequence {
         self.bytes = bytes
         var position = 0, count = 0
         while position < bytes.count {
-            guard count < countMax, Self.cut(bytes, at: &position) != nil else { return nil }
+            guard count < countMax, Self.readKey(bytes, at: &position) != nil else { return nil }
             count += 1
         }
         self.count = count
@@ -33,10 +33,10 @@ package struct WireKeys: Sequence {
         fileprivate let bytes: UnsafeRawBufferPointer
         fileprivate var position = 0
 
-        package mutating func next() -> UnsafeRawBufferPointer? { WireKeys.cut(bytes, at: &position) }
+        package mutating func next() -> UnsafeRawBufferPointer? { WireKeys.readKey(bytes, at: &position) }
     }
 
-    fileprivate static func cut(_ bytes: UnsafeRawBufferPointer, at position: inout Int) -> UnsafeRawBufferPointer? {
+    fileprivate static func readKey(_ bytes: UnsafeRawBufferPointer, at position: inout Int) -> UnsafeRawBufferPointer? {
         guard bytes.count - position >= lengthBytes else { return nil }
         let count = Int(bytes[position]) | Int(bytes[position + 1]) << 8, start = position + lengthBytes
         guard count <= WireLimits.keyBytesMax, count <= bytes.count - start else { return nil }
@@ -54,7 +54,7 @@ package struct WirePairs: Sequence, IteratorProtocol {
     package init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     package mutating func next() -> (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)? {
-        guard let key = WireKeys.cut(bytes, at: &position), bytes.count - position >= 4 else { return nil }
+        guard let key = WireKeys.readKey(bytes, at: &position), bytes.count - position >= 4 else { return nil }
         let count = Int(UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: position, as: UInt32.self))), start = position + 4
         guard count <= bytes.count - start else { return nil }
         position = start + count

@@ -19,7 +19,7 @@ extension PayloadEncoder {
     ) -> [UInt8] {
         packed(peercache__seal_answer__init) { message, arena in
             (message.voting, message.empty) = (arena.data(response.voting.bytes), arena.data(response.empty.bytes))
-            (message.founded, message.founding) = (arena.data(response.founded.bytes), arena.data(response.founding.bytes))
+            (message.founded, message.founding) = (arena.data(response.previouslyVoted.bytes), arena.data(response.bootstrapped.bytes))
             message.since = response.since
             message.tag_removals = arena.data(bytes(tags))
             (message.n_lists, message.lists) = arena.messages(response.lists.map { openList($0, arena) })
@@ -61,11 +61,11 @@ extension PayloadDecoder {
         tags: ([LegacyTagRemoval]) -> Void = { _ in }
     ) throws(WireError) -> SealResponse {
         try unpack(bytes, peercache__seal_answer__init) { message throws(WireError) in
-            try floors(message.floors, message.n_floors, clearWatermark)
+            try cacheWatermarks(message.floors, message.n_floors, clearWatermark)
             tags(try tagRemovals(message.tag_removals))
             var response = SealResponse(voting: try slots(message.voting), lists: try lists(message.lists, message.n_lists))
-            response.founded = try slots(message.founded)
-            response.founding = try slots(message.founding)
+            response.previouslyVoted = try slots(message.founded)
+            response.bootstrapped = try slots(message.founding)
             response.empty = try slots(message.empty)
             response.since = message.since
             response.discardTimes = try times(message.forgotten, message.n_forgotten)

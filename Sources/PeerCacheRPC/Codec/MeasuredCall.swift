@@ -8,7 +8,7 @@ internal import Tracing
 /// context, tracing costs one task-local lookup.
 struct MeasuredCall {
     private let connection: PeerConnection
-    private let began: Int64
+    private let startedAt: Int64
     private(set) var kind = RequestKind.get
     #if Tracing
     private let span: (any Span)?
@@ -16,9 +16,9 @@ struct MeasuredCall {
     private var cache = ""
     #endif
 
-    init(_ connection: PeerConnection, began: Int64, cluster: String) {
+    init(_ connection: PeerConnection, startedAt: Int64, cluster: String) {
         self.connection = connection
-        self.began = began
+        self.startedAt = startedAt
         #if Tracing
         span = InstrumentationContext.current.map { context in
             let span = startSpan("call", context: context, ofKind: .client)
@@ -46,7 +46,7 @@ struct MeasuredCall {
     }
 
     func end(_ result: Result<PeerResponse, PeerCallError>, _ durations: StripedHistograms<CallKind>) {
-        let duration = ClusterClock.monotonicNanoseconds &- began
+        let duration = ClusterClock.monotonicNanoseconds &- startedAt
         durations.record(CallKind(kind), nanoseconds: duration)
         connection.traffic.called(nanoseconds: duration)
         #if Tracing

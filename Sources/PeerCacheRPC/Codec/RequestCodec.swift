@@ -132,22 +132,22 @@ extension Request {
             case .get where has(.refresh): .refresh(above: wire.stamp)
             case .get:
                 .get(
-                    loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, keepsNear: usesNear
+                    loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, usesNear: usesNear
                 )
-            case .getMany: .getMany(keepsNear: usesNear)
+            case .getMany: .getMany(usesNear: usesNear)
             case .fill where !has(.failed): .endLease(wire.lease, replacing: wire.stamp, has(.unstored) ? .unstored : .loaded)
             case .fill: .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLarge : .abandoned)
             case .inspect: .inspect
             case .keys: .listKeys(placement: wire.placement)
-            case .set, .remove: .write(begun: wire.stamp, fence: wire.expectedStamp, keepsNear: usesNear)
+            case .set, .remove: .write(start: wire.stamp, fence: wire.expectedStamp, usesNear: usesNear)
             case .setMany:
-                .writeMany(begun: wire.stamp, fence: wire.expectedStamp, ttl: wire.ttl, jitter: wire.jitter, isRemoval: has(.tombstone))
+                .writeMany(start: wire.stamp, fence: wire.expectedStamp, ttl: wire.ttl, jitter: wire.jitter, isRemoval: has(.tombstone))
             case .removeOlder: .removeOlder(than: wire.stamp)
             case .look: .readForUpdate(isReadOnly: has(.readOnly), wantsUpdateLock: has(.updateLock))
             case .change where has(.updateLock): .releaseUpdateLock(wire.updateLock)
             case .change:
                 .compareAndSet(
-                    begun: wire.stamp, expected: wire.expectedStamp, updateLock: wire.updateLock,
+                    start: wire.stamp, expected: wire.expectedStamp, updateLock: wire.updateLock,
                     preserving: UpdateAction.PreservedAttributes(rawValue: 0).union(has(.keepExpiry) ? .expiry : []).union(
                         has(.keepTags) ? .tags : []))
             case .clearCache where wire.tags.isEmpty: .clear(upTo: wire.stamp, scope)

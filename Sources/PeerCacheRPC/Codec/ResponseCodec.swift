@@ -97,7 +97,7 @@ package struct Reply: Sendable {
         }
         let byteCount = value.readableBytes, isLarge = byteCount > WireLimits.chunkBytes
         guard hasRoom || !isLarge else {
-            return connection.reserve(for: byteCount, answering: id, isRetainedByQueue: true) {
+            return connection.reserve(for: byteCount, request: id, isRetainedByQueue: true) {
                 send(response, hasRoom: true)
                 connection.releaseReservation(room: byteCount)
             }

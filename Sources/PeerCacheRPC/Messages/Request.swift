@@ -7,9 +7,9 @@ package enum Request: Sendable {
 
     /// Reads a key at its owner, which loads it if necessary. Returns `value`, `absent`, `noLoader` or `load`.
     /// - Parameter known: In a strict cache, the latest stamp that the voters have reported.
-    case get(loadedBy: Loader, known: Stamp = .zero, keepsNear: Bool = false)
+    case get(loadedBy: Loader, known: Stamp = .zero, usesNear: Bool = false)
     /// Reads the ``WireKeys`` of the body at their owner. Returns `values`.
-    case getMany(keepsNear: Bool)
+    case getMany(usesNear: Bool)
     /// Reads a key at a replica because the owner is unresponsive. Returns `value` or `absent`.
     case getFromReplica(allowsExpired: Bool)
     /// Reads the receiver's stored entry, even if its replica is out of sync. Returns `value` or `absent`.
@@ -27,15 +27,15 @@ package enum Request: Sendable {
 
     /// Stores the content at the key's owner, which mints its stamp. Returns `written` or `superseded`.
     /// - Parameter fence: The time at which the caller's last unanswered write began.
-    case write(begun: Stamp, fence: Stamp, keepsNear: Bool)
+    case write(start: Stamp, fence: Stamp, usesNear: Bool)
     /// Writes the ``WirePairs`` of the body. Returns `writtenMany`.
-    case writeMany(begun: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool)
+    case writeMany(start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool)
     /// Removes a key if it is older than a write that its previous owner has acknowledged. Returns `written`.
     case removeOlder(than: Stamp)
     /// Reads a key without loading it, usually to update it. Returns `readForUpdate`.
     case readForUpdate(isReadOnly: Bool, wantsUpdateLock: Bool)
     /// Stores the content if the key's latest stamp is still `expected`. Returns `written` or `superseded`.
-    case compareAndSet(begun: Stamp, expected: Stamp, updateLock: UInt64, preserving: UpdateAction.PreservedAttributes)
+    case compareAndSet(start: Stamp, expected: Stamp, updateLock: UInt64, preserving: UpdateAction.PreservedAttributes)
     /// Releases an update lock without writing. There is no response.
     case releaseUpdateLock(UInt64)
     /// Removes all of the cache's entries up to a stamp. Returns `ok`.

@@ -108,7 +108,7 @@ struct AtomicRunner {
             for key in databaseKeys {
                 let entry = lock[key.bytes]
                 if command.watched?.hasChanged(key, KeyVersion(entry)) == true { return .nullList }
-                states[key] = KeyState(entry.held, server.limits.capped(byOwner: entry.valueBytesMax))
+                states[key] = KeyState(entry.stored, server.limits.capped(byOwner: entry.valueBytesMax))
             }
         }
         let (reply, space) = try evaluate(states)

@@ -9,7 +9,7 @@ enum KeyVersion: Sendable {
 
     init(_ stored: StoredValue?) { self = stored.map { .present($0.stamp) } ?? .absent(nil) }
 
-    init(_ entry: LockedEntry) { self = entry.held.map { .present($0.stamp) } ?? .absent(entry.version) }
+    init(_ entry: LockedEntry) { self = entry.stored.map { .present($0.stamp) } ?? .absent(entry.version) }
 
     func matches(_ other: KeyVersion) -> Bool {
         switch (self, other) {

@@ -16,7 +16,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// Buffered replies are flushed at this size. If the client does not read them, its next commands wait.
     private static let outputBytes = 64 << 10
     /// The capacity of the largest output buffer that a connection keeps for reuse.
-    private static let outputBytesKept = 4 << 10
+    private static let reusedBytesMax = 4 << 10
     /// The connection is closed if the client reads none of its pending replies for this long.
     private static let writeTimeout = TimeAmount.seconds(60)
 
@@ -302,7 +302,7 @@ final class RedisHandler: ChannelInboundHandler {
         output.buffer = ByteBuffer()
         context.writeAndFlush(wrapOutboundOut(bytes), promise: nil)
         // Reuse the buffer. The kernel has almost always accepted all of its bytes by now.
-        guard bytes.capacity <= Self.outputBytesKept, output.buffer.readableBytes == 0 else { return }
+        guard bytes.capacity <= Self.reusedBytesMax, output.buffer.readableBytes == 0 else { return }
         bytes.clear()
         output.buffer = bytes
     }

@@ -26,7 +26,7 @@ struct ReplyQueue {
     /// The number of in-flight readers of each key hash, or -1 if a write is in flight.
     private var inFlightByKey: [Int: Int] = [:]
     private var running = 0
-    private var runningForAll = 0
+    private var runningAllKeys = 0
     /// The total size of the completed replies that are still queued.
     private(set) var waitingBytes = 0
 
@@ -38,13 +38,13 @@ struct ReplyQueue {
         if running == 0 { return true }
         if access.coversAllKeys { return false }
         if access.keys.isEmpty { return true }
-        return runningForAll == 0 && access.keys.allSatisfy { key in inFlightByKey[key].map { $0 > 0 && !access.isWrite } ?? true }
+        return runningAllKeys == 0 && access.keys.allSatisfy { key in inFlightByKey[key].map { $0 > 0 && !access.isWrite } ?? true }
     }
 
     /// Registers a command as in flight and returns the sequence number to pass to `finish`.
     mutating func start(_ access: Access, _ version: RespVersion) -> Int {
         running += 1
-        if access.coversAllKeys { runningForAll += 1 }
+        if access.coversAllKeys { runningAllKeys += 1 }
         for key in access.keys { inFlightByKey[key] = access.isWrite ? -1 : inFlightByKey[key, default: 0] + 1 }
         entries.append(Entry(access: access, version: version))
         return first + entries.count - 1
@@ -56,7 +56,7 @@ struct ReplyQueue {
         guard entries[index].reply == nil else { return }
         let access = entries[index].access
         running -= 1
-        if access.coversAllKeys { runningForAll -= 1 }
+        if access.coversAllKeys { runningAllKeys -= 1 }
         for key in access.keys {
             let left = access.isWrite ? 0 : inFlightByKey[key, default: 1] - 1
             inFlightByKey[key] = left > 0 ? left : nil

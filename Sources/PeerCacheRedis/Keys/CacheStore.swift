@@ -118,8 +118,8 @@ private struct CacheLocks: KeyLocks {
 
     subscript(key: [UInt8]) -> LockedEntry {
         guard let entry = keys.entries[key] else { return LockedEntry() }
-        let stored = entry.held.map { expiry.value($0, readAt: entry.readAt) }
-        return LockedEntry(held: stored, version: entry.version, valueBytesMax: entry.valueBytesMax)
+        let stored = entry.cached.map { expiry.value($0, readAt: entry.readAt) }
+        return LockedEntry(stored: stored, version: entry.version, valueBytesMax: entry.valueBytesMax)
     }
 
     func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
@@ -131,7 +131,7 @@ private struct CacheLocks: KeyLocks {
     }
 
     private func translate(_ change: KeyChange, of key: [UInt8]) -> ByteCache.Change {
-        expiry.change(change, of: keys.entries[key]?.held, hasDefaultTTL: self[key].held?.hasDefaultTTL ?? false)
+        expiry.change(change, of: keys.entries[key]?.cached, hasDefaultTTL: self[key].stored?.hasDefaultTTL ?? false)
     }
 
     func countReads() { keys.countReads() }

@@ -17,7 +17,7 @@ struct KeyRunner: Sendable {
         /// The reply of each step, or nil if the step has not run yet.
         var replies: [Reply?] = []
         /// The cluster time at which a multi-key read started.
-        var began = Stamp.zero
+        var startStamp = Stamp.zero
     }
 
     /// The maximum number of keys that are updated concurrently.
@@ -59,8 +59,9 @@ struct KeyRunner: Sendable {
             return nil
         }
         progress.replies = [Reply?](repeating: nil, count: plan.steps.count)
-        if plan.steps.count > 1 { progress.began = store.now }
-        guard runNow(plan.steps, &progress.replies), plan.steps.count == 1 || store.areUnchangedNow(keys(of: plan), since: progress.began)
+        if plan.steps.count > 1 { progress.startStamp = store.now }
+        guard runNow(plan.steps, &progress.replies),
+            plan.steps.count == 1 || store.areUnchangedNow(keys(of: plan), since: progress.startStamp)
         else { return nil }
         return plan.combine(progress.replies.map { $0 ?? .null })
     }
@@ -117,7 +118,7 @@ struct KeyRunner: Sendable {
         let reply = plan.combine(replies)
         // The lock timeout starts before validation. If a read failed, it starts before the reads, because locking will probably fail too.
         let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
-        guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
+        guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.startStamp) else { return reply }
         do {
             let keys = Array(Set(keys(of: plan)))
             let deadline = limits.lockDeadline(keyCount: keys.count, since: lockStart)
@@ -129,7 +130,7 @@ struct KeyRunner: Sendable {
             if skipsUnlockedRead { locks.countReads() }
             return plan.combine(
                 zip(plan.steps, replies).map { step, unlockedReply in
-                    var state = state(locks[step.key].held)
+                    var state = state(locks[step.key].stored)
                     // A loader may have returned a value that the cache did not keep.
                     return !state.exists && !skipsUnlockedRead && store.hasLoader ? unlockedReply : step.operation.run(&state)
                 })

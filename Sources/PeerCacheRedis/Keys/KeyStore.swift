@@ -33,7 +33,7 @@ enum KeyChange: Sendable, Hashable {
 
 /// The state of a key at the time it was locked.
 struct LockedEntry: Sendable {
-    var held: StoredValue?
+    var stored: StoredValue?
     /// A stamp that changes with every write of the key, including a removal.
     var version = Stamp.zero
     /// The size of the largest value that the key's owner accepts.
@@ -53,7 +53,7 @@ protocol KeyLocks: Sendable {
     func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
     /// Counts each key as a hit or a miss in the cache's statistics.
     func countReads()
-    /// Releases all locks except those on the `kept` keys, which are released when they are written.
+    /// Releases all locks except those on the `storedHash` keys, which are released when they are written.
     func release(except retained: Set<[UInt8]>)
 }
 

@@ -9,7 +9,7 @@ final class LuaStates: Sendable {
     static let timeMax = Duration.milliseconds(500)
     static let bytesMax = 32 << 20
     /// An interpreter that uses more memory than this after a run is discarded instead of being returned to the pool.
-    private static let bytesKept = 1 << 20
+    private static let pooledBytesMax = 1 << 20
     private static let idleMax = 16
 
     /// One interpreter. `@unchecked Sendable` is safe because only the caller that created it or removed it from ``idle`` uses it.
@@ -55,7 +55,7 @@ final class LuaStates: Sendable {
     ) -> Outcome {
         guard let state = idle.withLock({ $0.popLast() }) ?? State() else { return .failed("ERR not enough memory to run the script") }
         defer {
-            if peercache_script_engine_bytes(state.engine) <= Self.bytesKept {
+            if peercache_script_engine_bytes(state.engine) <= Self.pooledBytesMax {
                 idle.withLock { if $0.count < Self.idleMax { $0.append(state) } }
             }
         }

@@ -14,17 +14,17 @@ struct RejectedKeys {
     static func isSampled(_ hash: UInt32, entries: Int) -> Bool { (mix(hash) &>> 32) &* UInt64(entries) < UInt64(count) &<< 32 }
 
     mutating func record(_ hash: UInt32, era: UInt8) {
-        let (word, shift, tag) = Self.place(hash), record = tag &<< Self.eraBits | UInt64(era & Self.eraMask)
+        let (word, shift, tag) = Self.position(hash), record = tag &<< Self.eraBits | UInt64(era & Self.eraMask)
         words[word] = words[word] & ~(0xFFFF &<< shift) | record &<< shift
     }
 
     /// Returns the number of eras since the key's last use, or `nil` if it has no record. One in 1,000 other keys matches by accident.
     func age(_ hash: UInt32, era: UInt8) -> UInt8? {
-        let (word, shift, tag) = Self.place(hash), record = words[word] &>> shift & 0xFFFF
+        let (word, shift, tag) = Self.position(hash), record = words[word] &>> shift & 0xFFFF
         return record &>> Self.eraBits == tag ? (era &- UInt8(truncatingIfNeeded: record)) & Self.eraMask : nil
     }
 
-    private static func place(_ hash: UInt32) -> (word: Int, shift: UInt64, tag: UInt64) {
+    private static func position(_ hash: UInt32) -> (word: Int, shift: UInt64, tag: UInt64) {
         let bits = mix(hash) &>> 14, index = bits % UInt64(count)
         return (Int(index / 4), index % 4 &* 16, max(1, bits &>> 8 & 0x3FF))
     }

@@ -8,7 +8,7 @@ extension EventLoop {
         await withCheckedContinuation { continuation in
             execute { [completion = CompletionGuard(continuation)] in
                 work()
-                completion.give(true)
+                completion.resume(true)
             }
         }
     }
@@ -20,7 +20,7 @@ private final class CompletionGuard: Sendable {
 
     init(_ continuation: CheckedContinuation<Bool, Never>) { self.continuation = Lock(continuation) }
 
-    func give(_ hasRun: Bool) { continuation.withLock { $0.take() }?.resume(returning: hasRun) }
+    func resume(_ hasRun: Bool) { continuation.withLock { $0.take() }?.resume(returning: hasRun) }
 
-    deinit { give(false) }
+    deinit { resume(false) }
 }

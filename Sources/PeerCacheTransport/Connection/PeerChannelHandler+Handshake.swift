@@ -30,7 +30,7 @@ extension PeerChannelHandler {
                 guard !handshake.needsAgreement || owner.mayAgree(with: host) else { return fail(.timedOut, context) }
                 switch handshake.handle(hello: hello) {
                 case .answer(let answer):
-                    owner.answering(hello)
+                    owner.recordHello(hello)
                     // Set the phase first. A failed write closes the channel synchronously, and `.ended` must not be overwritten.
                     phase = .listening(handshake, hasAnswered: true)
                     write(answer, context)
@@ -77,7 +77,7 @@ extension PeerChannelHandler {
     }
 
     /// Sends a goodbye with the reason and closes the channel. Only authenticated peers receive a goodbye.
-    func fail(_ evidence: Evidence, saying goodbye: Goodbye, _ context: ChannelHandlerContext) {
+    func fail(_ evidence: Evidence, sending goodbye: Goodbye, _ context: ChannelHandlerContext) {
         if self.evidence == nil { self.evidence = evidence }
         isClosing = true
         if let connection {
@@ -96,15 +96,15 @@ extension PeerChannelHandler {
             return fail(.foreign(.region), context)
         }
         let delay = max(0, ClusterClock.monotonicNanoseconds - activeNanoseconds) / 1_000_000
-        switch owner.meet(hello, reading: helloReading, delay: UInt64(delay)) {
+        switch owner.compareClock(hello, reading: helloReading, delay: UInt64(delay)) {
         case .accepted: break
-        case .mustRestart: return fail(.timedOut, saying: .idle, context)
+        case .mustRestart: return fail(.timedOut, sending: .idle, context)
         case .rejected:
             // For an outbound connection, the evidence below reports the skew.
             if GossipMachine.isInbound(id) { owner.clockSkewed(hello.record.address) }
-            return fail(.foreign(.clock), saying: .clockSkew, context)
+            return fail(.foreign(.clock), sending: .clockSkew, context)
         }
-        guard role == .peer || owner.admitObserver() else { return fail(.foreign(.settings), saying: .idle, context) }
+        guard role == .peer || owner.admitObserver() else { return fail(.foreign(.settings), sending: .idle, context) }
         timeout?.cancel()
         let connection = PeerConnection(
             id: id, record: hello.record, role: role, channel: context.channel, sealer: sealer, usesTLS: owner.usesTLS,

@@ -141,7 +141,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         } catch {
             if case .ended = phase { return }
             owner.refusedFrame(error, from: connection)
-            fail(connection == nil ? .timedOut : .closedByPeer(.protocolError), saying: .protocolError, context)
+            fail(connection == nil ? .timedOut : .closedByPeer(.protocolError), sending: .protocolError, context)
         }
     }
 
@@ -157,7 +157,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 }
             } catch { return .failure(error) }
             // The peer's clock has moved ahead since the handshake, so one host was suspended. Reconnecting compares the clocks again.
-            if !isClockAccepted, connection != nil, failure == nil { fail(.closedByPeer(.idle), saying: .idle, context) }
+            if !isClockAccepted, connection != nil, failure == nil { fail(.closedByPeer(.idle), sending: .idle, context) }
             return failure.map { .failure($0) } ?? .success(())
         }
         try result.get()
@@ -192,7 +192,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .chunksAcknowledged(let chunks): connection.chunksAcknowledged(chunks)
         case .cancel(let id):
             assembly.cancel(id: id)
-            connection.drop(answer: id)
+            connection.drop(response: id)
             owner.requestHandler.cancelled(requestID: id, on: connection)
         case .invalidation(let invalidation): owner.requestHandler.invalidated(invalidation, by: connection.peer)
         case .gossip(let gossip): owner.received(gossip, on: connection)

@@ -19,10 +19,10 @@ extension PeerConnection {
     /// Identifies a queued value: a local request by a local counter, or a response by the ID of the peer's request.
     enum ReservationID: Hashable, Sendable {
         case call(UInt64)
-        case answer(UInt64)
+        case response(UInt64)
     }
     struct PendingReservation {
-        let turn: ReservationID
+        let id: ReservationID
         let bytes: Int
         /// Whether this queue is the only thing that keeps the value in memory.
         let isRetainedByQueue: Bool
@@ -40,13 +40,13 @@ extension PeerConnection {
         var isAdmitting = false
 
         var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
-        var keptBytes: Int { waiting.reduce(0) { $1.isRetainedByQueue ? $0 + $1.bytes : $0 } }
+        var retainedBytes: Int { waiting.reduce(0) { $1.isRetainedByQueue ? $0 + $1.bytes : $0 } }
 
         /// Whether `additional` bytes fit into the budget. A single value always fits, whatever its size.
         func fits(_ additional: Int, in bytesMax: Int) -> Bool { bytes == 0 || bytes + additional <= bytesMax }
 
         mutating func take(_ reservationID: ReservationID) -> PendingReservation? {
-            waiting.firstIndex { $0.turn == reservationID }.map { waiting.remove(at: $0) }
+            waiting.firstIndex { $0.id == reservationID }.map { waiting.remove(at: $0) }
         }
 
         /// Removes and returns the expired waiters, and the oldest of those without a waiting caller once they exceed `leftBytesMax`.
@@ -82,7 +82,7 @@ extension PeerConnection {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<PeerCallError?, Never>) in
                 wait(
                     PendingReservation(
-                        turn: reservationID, bytes: bytes, isRetainedByQueue: isRetainedByQueue, isAbandoned: isAbandoned,
+                        id: reservationID, bytes: bytes, isRetainedByQueue: isRetainedByQueue, isAbandoned: isAbandoned,
                         deadlineNanoseconds: deadlineNanoseconds
                     ) {
                         continuation.resume(returning: $0)
@@ -97,9 +97,9 @@ extension PeerConnection {
     /// Reserves memory for a large response in FIFO order, and then calls `body`, which must respond and call ``releaseReservation(room:)``. `body`
     /// is not called if the request is cancelled, the connection closes, or the queue is full.
     /// - Parameter isRetainedByQueue: Whether `body` keeps the value in memory. Such responses have their own limit.
-    package func reserve(for bytes: Int, answering id: UInt64, isRetainedByQueue: Bool, _ body: @escaping @Sendable () -> Void) {
+    package func reserve(for bytes: Int, request id: UInt64, isRetainedByQueue: Bool, _ body: @escaping @Sendable () -> Void) {
         wait(
-            PendingReservation(turn: .answer(id), bytes: bytes, isRetainedByQueue: isRetainedByQueue, deadlineNanoseconds: .max) {
+            PendingReservation(id: .response(id), bytes: bytes, isRetainedByQueue: isRetainedByQueue, deadlineNanoseconds: .max) {
                 refusal in
                 switch refusal {
                 case nil: body()
@@ -112,9 +112,9 @@ extension PeerConnection {
     private func wait(_ waiting: PendingReservation) {
         let refusal: PeerCallError? = state.withLock { state in
             if state.isClosed { return .unreachable }
-            if case .call = waiting.turn, state.ending.deadline != nil { return .unreachable }
+            if case .call = waiting.id, state.ending.deadline != nil { return .unreachable }
             if state.room.waiting.count >= limits.requestsMax { return .overloaded }
-            if waiting.isRetainedByQueue, state.room.keptBytes + waiting.bytes > limits.largeBytesMax { return .overloaded }
+            if waiting.isRetainedByQueue, state.room.retainedBytes + waiting.bytes > limits.largeBytesMax { return .overloaded }
             state.room.waiting.append(waiting)
             return nil
         }
@@ -152,10 +152,10 @@ extension PeerConnection {
     }
 
     /// Stops sending a large response because the peer has cancelled the request.
-    func drop(answer id: UInt64) {
+    func drop(response id: UInt64) {
         let (waiting, isSending): (PendingReservation?, Bool) = state.withLock { state in
             if state.room.isEmpty { return (nil, false) }
-            return (state.room.take(.answer(id)), stopSending(id, isResponse: true, &state))
+            return (state.room.take(.response(id)), stopSending(id, isResponse: true, &state))
         }
         waiting?.completion(.cancelled)
         if waiting != nil || isSending { admit() }

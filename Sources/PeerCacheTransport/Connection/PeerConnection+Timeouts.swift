@@ -30,7 +30,7 @@ extension PeerConnection {
     func sweep(nowNanoseconds: Int64) {
         let (expired, expiredReservations, isStalled, shouldProbe) = state.withLock { state in
             let timeout = limits.unresponsiveTimeout.nanosecondsSaturating
-            state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probed } ?? 0
+            state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probedAt } ?? 0
             state.isUnresponsive =
                 state.unansweredNanoseconds > timeout * 3 / 5 && nowNanoseconds - state.lastReceivedNanoseconds > timeout
             let expired = state.table.takeExpired(

@@ -10,7 +10,7 @@ internal import Synchronization
 /// It is thread-safe. Items are encoded into the current frame under one lock, and one flush per event-loop tick sends them all. Values
 /// above 256 KiB follow their header in chunks, one per flush and limited by ``ChunkWindow``, so that small items can be interleaved.
 package final class PeerConnection: Sendable {
-    package typealias Answer = Result<PeerResponse, PeerCallError>
+    package typealias CallResult = Result<PeerResponse, PeerCallError>
 
     struct State {
         var gossip = GossipQueue()
@@ -47,7 +47,7 @@ package final class PeerConnection: Sendable {
         var unansweredNanoseconds: Int64 = 0
         /// The number of received gossip messages that have not been handled yet, and its high-water mark.
         var gossipQueued = 0
-        var gossipQueuedMost = 0
+        var gossipQueuedPeak = 0
         /// A counter for the IDs of transfers, reservations and probes that are not in the request table.
         var transfers: UInt64 = 0
         var ending = CloseState()
@@ -55,7 +55,7 @@ package final class PeerConnection: Sendable {
         /// The probe that the peer has not answered yet, if there is one.
         var silence: SilenceLimit.Silence? {
             lastProbeNanoseconds > lastReceivedNanoseconds
-                ? SilenceLimit.Silence(heard: lastReceivedNanoseconds, probed: lastProbeNanoseconds) : nil
+                ? SilenceLimit.Silence(lastReceived: lastReceivedNanoseconds, probedAt: lastProbeNanoseconds) : nil
         }
     }
 
@@ -138,7 +138,7 @@ package final class PeerConnection: Sendable {
         // The request ID, or 0 until the request is registered. It is written and read under the lock.
         let registered = Atomic<UInt64>(0)
         return await withTaskCancellationHandler {
-            await withUnsafeContinuation { (continuation: UnsafeContinuation<Answer, Never>) in
+            await withUnsafeContinuation { (continuation: UnsafeContinuation<CallResult, Never>) in
                 let sent = large == nil ? nowNanoseconds : ClusterClock.monotonicNanoseconds
                 let (refusal, schedules) = register(
                     .task(continuation), sent, deadlineNanoseconds, large, mustSend: mustSend,
@@ -164,7 +164,7 @@ package final class PeerConnection: Sendable {
     ///   bound the number of such requests.
     package func call(
         nowNanoseconds: Int64, deadlineNanoseconds: Int64, failsFastIfUnresponsive: Bool = false, ignoresRequestLimit: Bool = false,
-        completion: @escaping @Sendable (Answer) -> Void, _ encode: (UInt64, inout OutboundFrames) -> Void
+        completion: @escaping @Sendable (CallResult) -> Void, _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
         let (refusal, schedules) = register(
             .callback(completion), nowNanoseconds, deadlineNanoseconds, nil, failsFastIfUnresponsive: failsFastIfUnresponsive,
@@ -233,7 +233,7 @@ package final class PeerConnection: Sendable {
 
     /// Sends a response. If the queue is full, a response with a value is replaced by `overloaded`. Others are still queued, because they
     /// report what was done. At twice the limit, the peer is evidently not reading, and the connection is closed.
-    /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``reserve(for:answering:isRetainedByQueue:_:)``.
+    /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``reserve(for:request:isRetainedByQueue:_:)``.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
         let (overflows, schedules): (Bool, Bool) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
@@ -299,7 +299,7 @@ package final class PeerConnection: Sendable {
     /// Whether a caller is still waiting for the response to this request.
     func awaits(_ id: UInt64) -> Bool { state.withLock { $0.table.isWaiting(id) } }
 
-    func complete(_ id: UInt64, _ result: Answer) {
+    func complete(_ id: UInt64, _ result: CallResult) {
         let waiter = state.withLock { state in
             state.answersRead += 1
             return state.table.take(id)
@@ -315,7 +315,7 @@ package final class PeerConnection: Sendable {
         state.withLock { state in
             guard state.gossipQueued < Self.gossipQueuedMax else { return false }
             state.gossipQueued += 1
-            state.gossipQueuedMost = max(state.gossipQueuedMost, state.gossipQueued)
+            state.gossipQueuedPeak = max(state.gossipQueuedPeak, state.gossipQueued)
             return true
         }
     }
@@ -327,7 +327,7 @@ package final class PeerConnection: Sendable {
 
     /// For tests.
     package var gossipQueued: Int { state.withLock { $0.gossipQueued } }
-    package var gossipQueuedMost: Int { state.withLock { $0.gossipQueuedMost } }
+    package var gossipQueuedPeak: Int { state.withLock { $0.gossipQueuedPeak } }
 
     /// Cancels a request whose task was cancelled. If it is not registered yet, `call` notices the cancellation after registering it.
     private func giveUp(_ registered: borrowing Atomic<UInt64>) {

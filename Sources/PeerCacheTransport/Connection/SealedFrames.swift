@@ -109,7 +109,7 @@ extension ByteBuffer {
 /// Decrypts a connection's inbound frames in order, for `FrameSplitter`. See Handshake.md, "Frames".
 package struct FrameOpener: Sendable {
     /// The largest payload buffer that is kept for reuse.
-    private static let keptBytesMax = 64 * 1024
+    private static let retainedBytesMax = 64 * 1024
 
     private var number: UInt64
     private var epoch: FrameEpoch
@@ -124,7 +124,7 @@ package struct FrameOpener: Sendable {
         let number = number, epoch = epoch.reaching(number), count = sealed.readableBytes - AESGCM.tagBytes
         self.epoch = epoch
         payload.clear(minimumCapacity: count)
-        defer { if payload.capacity > Self.keptBytesMax { payload = ByteBuffer() } }
+        defer { if payload.capacity > Self.retainedBytesMax { payload = ByteBuffer() } }
         let written = payload.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { target in
             let isAuthentic = sealed.withUnsafeReadableBytes { bytes in
                 target.baseAddress.map { epoch.open(bytes, number: number, to: $0) } ?? false

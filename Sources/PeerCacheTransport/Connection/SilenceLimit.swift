@@ -7,10 +7,10 @@ package struct SilenceLimit: Sendable {
     /// An unanswered probe.
     package struct Silence: Sendable {
         /// When the peer last sent anything.
-        let heard: Int64
-        let probed: Int64
+        let lastReceived: Int64
+        let probedAt: Int64
 
-        package init(heard: Int64, probed: Int64) { (self.heard, self.probed) = (heard, probed) }
+        package init(lastReceived: Int64, probedAt: Int64) { (self.lastReceived, self.probedAt) = (lastReceived, probedAt) }
     }
 
     private let start: Int64
@@ -23,6 +23,6 @@ package struct SilenceLimit: Sendable {
 
     /// The peer always gets half of the duration to answer the probe, so that a pause of this process is not mistaken for its silence.
     package func isExceeded(by silence: Silence, now: Int64) -> Bool {
-        now - max(start, silence.heard) >= duration && now - silence.probed >= duration / 2
+        now - max(start, silence.lastReceived) >= duration && now - silence.probedAt >= duration / 2
     }
 }

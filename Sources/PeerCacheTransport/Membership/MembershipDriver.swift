@@ -44,7 +44,7 @@ final class MembershipDriver: Sendable {
     /// The machine's current member list. Takes one lock.
     var view: MembershipView { state.withLock { $0.machine.snapshot() } }
 
-    var solitude: BootstrapStatus? { state.withLock { $0.machine.bootstrapStatus } }
+    var bootstrapStatus: BootstrapStatus? { state.withLock { $0.machine.bootstrapStatus } }
 
     var isSearching: Bool { state.withLock { $0.machine.isSearching } }
 

@@ -264,7 +264,7 @@ import PeerCacheTestTraits
         let keys = HotKeys()
         for round in 0..<150_000 {
             let bytes: [UInt8] = round.isMultiple(of: 3) ? [1] : Array("\(round)".utf8)
-            keys.add(HotKeys.Key(cache: .init(0), bytes: bytes), standingFor: Double(HotKeys.sampling))
+            keys.add(HotKeys.Key(cache: .init(0), bytes: bytes), weight: Double(HotKeys.sampling))
         }
         let top = keys.top(3)
         #expect(top.first?.key.bytes == [1])

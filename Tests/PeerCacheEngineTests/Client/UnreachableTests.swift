@@ -63,7 +63,7 @@ import PeerCacheTestTraits
     @Test func peerThatHasNotJoinedDoesNotReportMisses() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
         let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
-        peer.cluster.life.enter(.discovering(peer.transport, waitingEnds: nil))
+        peer.cluster.lifecycle.enter(.discovering(peer.transport, deadline: nil))
         let singleMember = try Placement.build(members: [PlacementMember(id: peer.cluster.me)], digest: 1, ranks: 1)
         peer.cluster.table.publish(Routing(placement: singleMember, me: peer.cluster.me, view: nil))
         #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
@@ -86,10 +86,10 @@ import PeerCacheTestTraits
             try await cluster.settle()
             let peer = cluster.peers[0], requester = cluster.peers[1].cluster.me
             #expect(
-                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: 0)
+                peer.engine.replicator.respond(to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: 0)
                     == nil)
             #expect(
-                peer.engine.replicator.answer(
+                peer.engine.replicator.respond(
                     to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: .max)
                     != nil)
         }
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
             let peer = cluster.peers[0], seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
             func answer(until deadline: Int64) async -> SealResponse? {
                 await withCheckedContinuation { continuation in
-                    peer.voters.answer(seal, scheme, until: deadline) { continuation.resume(returning: $0) }
+                    peer.voters.respond(seal, scheme, until: deadline) { continuation.resume(returning: $0) }
                 }
             }
             #expect(await answer(until: 0) == nil)

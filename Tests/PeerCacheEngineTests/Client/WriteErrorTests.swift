@@ -46,7 +46,7 @@ import PeerCacheTestTraits
     @Test func writeWithoutConnectionThrowsPeerUnreachable() async throws {
         // The peer is not run, so that no membership update replaces the test's placement.
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(30) })
-        peer.cluster.life.enter(.running(peer.transport))
+        peer.cluster.lifecycle.enter(.running(peer.transport))
         let cache = cache(peer)
         try assignAllKeysToNonexistentPeer(peer.cluster)
         try await expectBoth(.peerUnreachable, cache)

@@ -108,9 +108,9 @@ import PeerCacheTestTraits
             invalidations.enqueue(.key(OwnedKey(key, of: untyped)))
             let mark = invalidations.sequenceNumber
             invalidations.enqueue(.key(OwnedKey(key, of: untyped)))
-            invalidations.forget(key, of: untyped, upTo: mark)
+            invalidations.discard(key, of: untyped, upTo: mark)
             #expect(invalidations.covers(key, of: untyped))
-            invalidations.forget(key, of: untyped, upTo: invalidations.sequenceNumber)
+            invalidations.discard(key, of: untyped, upTo: invalidations.sequenceNumber)
             #expect(invalidations.isIdle)
         }
     }

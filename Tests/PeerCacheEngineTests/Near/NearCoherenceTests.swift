@@ -88,7 +88,7 @@ private final class Number: Sendable {
                 var wire = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 (wire.id, wire.key) = (.max, key.bytes)  // No caller waits for this ID.
                 let request = CacheRequest(IncomingMessage(wire, on: reader), cache: untyped, callers: peers[0].engine.callers)
-                let isAnswered = request.respondWithStoredValue(keepsNear: true) { write(2) }
+                let isAnswered = request.respondWithStoredValue(usesNear: true) { write(2) }
                 #expect(isAnswered && peers[0].snapshot().invalidationsSent == 1)
             }
         }

@@ -18,7 +18,7 @@ import PeerCacheTestTraits
     ) async throws -> ResponseStatus {
         let untyped = caller.untyped, now = Int64(ClusterClock.wallMilliseconds)
         let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
-        let message = untyped.message(.write(begun: stamp, fence: .zero, keepsNear: false), key: key.keyBytes, content: content)
+        let message = untyped.message(.write(start: stamp, fence: .zero, usesNear: false), key: key.keyBytes, content: content)
         return try await send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: deadline)
     }
 
@@ -68,7 +68,7 @@ import PeerCacheTestTraits
         try await withOwner(ackedBy: acks) { owner, cache, key in
             let untyped = cache.untyped, first = Stamp(clock: untyped.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
-                let message = untyped.message(.write(begun: begun, fence: fence, keepsNear: false), key: key.keyBytes, content: content)
+                let message = untyped.message(.write(start: begun, fence: fence, usesNear: false), key: key.keyBytes, content: content)
                 // Without a deadline, only the fence can reject the attempt.
                 return try await self.send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: 0)
             }

@@ -52,7 +52,7 @@ import PeerCacheTestTraits
                 let keys = (0..<1_000).filter { peer.cluster.table.routing.isOwned(hash($0)) }.prefix(2)
                 try await eventually("the peer serves the keys") { keys.allSatisfy { peer.engine.replicator.isServing(hash($0)) } }
                 // An unfinished write keeps the tracker from reporting progress.
-                let bufferIndex = peer.engine.writes.copies.began()
+                let bufferIndex = peer.engine.writes.copies.beginWrite()
                 try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "v") }))
                 #expect(peer.engine.writes.journal.count == 2)
                 peer.engine.writes.copies.ended(bufferIndex)

@@ -54,7 +54,7 @@ import PeerCacheTestTraits
             let generation = owner.engine.replicator.lease.generation
             async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
             try await ClusterClock.sleep(for: .milliseconds(100))
-            #expect(Self.rows(owner).untyped.guardStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
+            #expect(Self.rows(owner).untyped.knownStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
             try await withThrowingTaskGroup { group in
                 for peer in cluster.peers[2...] { group.addTask { try await cluster.resume(peer) } }
                 try await group.waitForAll()

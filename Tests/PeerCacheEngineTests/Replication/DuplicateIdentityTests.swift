@@ -12,7 +12,7 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct DuplicateIdentityTests {
     static let id = PeerID(high: 7, low: 8)
 
-    private struct Twins {
+    private struct Duplicates {
         let third: CachePeer, first: CachePeer, second: CachePeer
         /// The events of the second peer.
         let events: AsyncStream<PeerEvent>
@@ -20,7 +20,7 @@ import PeerCacheTestTraits
 
     /// Runs `body` while two peers with the same ID join the cluster of a third peer.
     /// - Parameter meet: Whether the second peer knows the first one's address. Otherwise, it learns of the first from the third.
-    private func withTwins(dialsFirst: Bool, _ body: (Twins) async throws -> Void) async throws {
+    private func withDuplicates(dialsFirst: Bool, _ body: (Duplicates) async throws -> Void) async throws {
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)
             let first = try CachePeer(configuration: testConfiguration(seeds: [seed]), me: Self.id)
@@ -32,13 +32,13 @@ import PeerCacheTestTraits
                 let second = try CachePeer(configuration: testConfiguration(seeds: seeds), me: Self.id)
                 let events = second.events
                 group.addTask { try await second.run() }
-                try await body(Twins(third: peers[0], first: first, second: second, events: events))
+                try await body(Duplicates(third: peers[0], first: first, second: second, events: events))
             }
         }
     }
 
     @Test(arguments: [true, false]) func laterPeerGeneratesNewID(dialsFirst: Bool) async throws {
-        try await withTwins(dialsFirst: dialsFirst) { duplicates in
+        try await withDuplicates(dialsFirst: dialsFirst) { duplicates in
             let third = duplicates.third, first = duplicates.first, second = duplicates.second
             let peers = [third, first, second]
             let options = CacheOptions(nearFor: .zero)

@@ -199,7 +199,7 @@ import PeerCacheTestTraits
                 let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
                 for peer in peers { _ = peer.cache("strict", key: Int.self, value: String.self, options: options) }
                 try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 } }
-                #expect(Slot.all.allSatisfy { peers[0].engine.store.isHeld($0) && peers[1].engine.store.isHeld($0) })
+                #expect(Slot.all.allSatisfy { peers[0].engine.store.isStored($0) && peers[1].engine.store.isStored($0) })
             }
             var unknown = 0
             for key in 0..<50 {
@@ -210,7 +210,7 @@ import PeerCacheTestTraits
                     switch await untyped.fetch(untyped.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
                     case .unknown: !isOwnedByOther
                     case .absent: isOwnedByOther
-                    case .held, .refused: false
+                    case .found, .refused: false
                     }
                 }
                 if !isOwnedByOther { unknown += 1 }
@@ -218,8 +218,8 @@ import PeerCacheTestTraits
                 // lost.
                 let canTransfer = { () async -> Bool in
                     let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0), digest = peers[0].cluster.table.routing.digest
-                    return await peers[0].engine.replicator.ask(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
-                        != .notHeld
+                    return await peers[0].engine.replicator.send(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
+                        != .noCopy
                 }
                 if isOwnedByOther {
                     try await eventually("the peer can transfer the slot", canTransfer)

@@ -158,15 +158,15 @@ import PeerCacheTestTraits
         try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { first in
             let seeds = [first.address].compactMap(\.self)
             try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
-                try await eventually("the second peer serves") { second.cluster.life.hasJoined }
+                try await eventually("the second peer serves") { second.cluster.lifecycle.hasJoined }
                 try await eventually("both peers are in the placement") { first.cluster.table.routing.placement.members.count == 2 }
                 try await ClusterClock.sleep(for: .milliseconds(200))
                 // On a busy machine the search may have reached its time limit.
                 #expect(
-                    !first.cluster.life.hasJoined
+                    !first.cluster.lifecycle.hasJoined
                         || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchMax)
                 discovery.answer.withLock { $0 = seeds }
-                try await eventually("the first peer serves") { first.cluster.life.hasJoined }
+                try await eventually("the first peer serves") { first.cluster.lifecycle.hasJoined }
             }
         }
     }
@@ -279,7 +279,7 @@ import PeerCacheTestTraits
                 try await eventually("one connection is left") { owner.cluster.directory.connectionCount(to: caller.cluster.me) == 1 }
                 let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me)), capacity = 1 << 30
                 await withCheckedContinuation { taken in
-                    connection.reserve(for: capacity, answering: .max, isRetainedByQueue: false) { taken.resume() }
+                    connection.reserve(for: capacity, request: .max, isRetainedByQueue: false) { taken.resume() }
                 }
                 try await withThrowingTaskGroup(of: String?.self) { group in
                     for key in keys { group.addTask { [cache = large(caller)] in try await cache.get(key) } }
@@ -333,7 +333,7 @@ import PeerCacheTestTraits
             if case .absent = await other.joinLoad(other.key(key.keyBytes), callerCanLoad: false) {
                 Issue.record("The key was reported missing.")
             }
-            let answer: KeyOwner.Answer<FoundValue> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
+            let answer: KeyOwner.LocalRead<FoundValue> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
             if case .absent = answer { Issue.record("An outdated routing table was trusted.") }
         }
     }

@@ -65,7 +65,7 @@ import PeerCacheTestTraits
         let isRefused = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
             // The first request may have left the queue to wait for the lock.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
-                peer.voters.answer(Seal(placement: 0, slots: SlotSet()), scheme, until: .max) { if $0 == nil { done() } }
+                peer.voters.respond(Seal(placement: 0, slots: SlotSet()), scheme, until: .max) { if $0 == nil { done() } }
             }
         }
         #expect(isRefused)
@@ -91,7 +91,7 @@ import PeerCacheTestTraits
 
     private func send(
         _ kind: RequestKind, _ peer: CachePeer, over connection: PeerConnection,
-        completion: @escaping @Sendable (PeerConnection.Answer) -> Void
+        completion: @escaping @Sendable (PeerConnection.CallResult) -> Void
     ) {
         guard let slot = Slot(index: 0), let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2) else { return }
         let digest = peer.cluster.table.routing.digest, slots = SlotSet([slot])

@@ -5,7 +5,7 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct ReplicationProgressTests {
-    private let holder = PeerID(high: 1, low: 1)
+    private let replica = PeerID(high: 1, low: 1)
 
     private func slot(_ index: Int) throws -> Slot { try #require(Slot(index: index)) }
 
@@ -15,15 +15,15 @@ import PeerCacheTestTraits
         progress.beginRound(clock: 10)
         let second = progress.beginWrite()
         #expect(progress.sentInRound == nil && progress.replicatedThrough == 0)
-        progress.willSend(first, slot: try slot(3), to: [holder])
+        progress.willSend(first, slot: try slot(3), to: [replica])
         progress.endWrite(first)
         let copies = try #require(progress.sentInRound), third = try slot(3)
-        #expect(copies.count == 1 && copies[0].holder == holder && copies[0].slots.contains(third))
+        #expect(copies.count == 1 && copies[0].holder == replica && copies[0].slots.contains(third))
         progress.endRound(hasUnreportedMisses: false)
         #expect(progress.replicatedThrough == 10)
         progress.beginRound(clock: 20)
         #expect(progress.sentInRound == nil)
-        progress.willSend(second, slot: try slot(4), to: [holder])
+        progress.willSend(second, slot: try slot(4), to: [replica])
         progress.endWrite(second)
         #expect(progress.sentInRound?.count == 1)
         progress.endRound(hasUnreportedMisses: true)
@@ -39,14 +39,14 @@ import PeerCacheTestTraits
     func roundSucceedsOnlyIfReplicaRespondsOnItsOnlyConnection(isAnswered: Bool, connectionCount: Int) throws {
         var progress = ReplicationProgress()
         let bufferIndex = progress.beginWrite(), slots = SlotSet([try slot(3)])
-        progress.willSend(bufferIndex, slot: try slot(3), to: [holder])
+        progress.willSend(bufferIndex, slot: try slot(3), to: [replica])
         progress.endWrite(bufferIndex)
         progress.beginRound(clock: 10)
-        let missed = progress.recordCheck(of: holder, isAnswered: isAnswered, connectionCount: connectionCount)
+        let missed = progress.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: connectionCount)
         progress.endRound(hasUnreportedMisses: false)
         #expect(missed == (isAnswered ? nil : slots))
         #expect(progress.replicatedThrough == (isAnswered && connectionCount == 1 ? 10 : 0))
-        #expect(progress.slots(sentTo: holder) == (connectionCount > 1 ? slots : SlotSet()))
+        #expect(progress.slots(sentTo: replica) == (connectionCount > 1 ? slots : SlotSet()))
     }
 
     @Test func inFlightSlotsIncludeRunningAndNextRound() throws {
@@ -54,14 +54,14 @@ import PeerCacheTestTraits
         let slots = try (3...5).map { try slot($0) }
         for slot in slots {
             let bufferIndex = progress.beginWrite()
-            progress.willSend(bufferIndex, slot: slot, to: [holder])
+            progress.willSend(bufferIndex, slot: slot, to: [replica])
             progress.endWrite(bufferIndex)
             progress.beginRound(clock: 10)
         }
-        #expect(progress.slots(sentTo: holder) == SlotSet(slots))
+        #expect(progress.slots(sentTo: replica) == SlotSet(slots))
         #expect(progress.slots(sentTo: PeerID(high: 2, low: 2)).isEmpty)
         progress.endRound(hasUnreportedMisses: false)
-        #expect(progress.slots(sentTo: holder) == SlotSet(slots[1...]))
+        #expect(progress.slots(sentTo: replica) == SlotSet(slots[1...]))
     }
 }
 

@@ -10,7 +10,7 @@ import PeerCacheTestTraits
 
     private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
 
-    private mutating func miss(_ waiter: WaiterID, lease: UInt64, guard known: UInt64 = 0, key: LoadKey? = nil) {
+    private mutating func miss(_ waiter: WaiterID, lease: UInt64, latestKnown known: UInt64 = 0, key: LoadKey? = nil) {
         coalescer.handle(
             .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), latestKnownStamp: stamp(known)), now: .zero, into: &effects)
     }
@@ -26,7 +26,7 @@ import PeerCacheTestTraits
     /// A removal completed after the first load began, so that load may return the removed value.
     @Test mutating func missAfterAChangeStartsItsOwnLoad() {
         miss(1, lease: 7)
-        miss(2, lease: 10, guard: 9)
+        miss(2, lease: 10, latestKnown: 9)
         coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
         coalescer.handle(.finished(lease: stamp(10)), now: .zero, into: &effects)
         #expect(
@@ -106,10 +106,10 @@ import PeerCacheTestTraits
         let lease = stamp(7)
         for waiter in 1...4 { _ = handle(caller(WaiterID(waiter), lease: 7)) }
         miss(5, lease: 8)
-        #expect(coalescer.canLend(lease))
-        #expect(handle(.needsDataSource(lease: lease, hasLoader: false)) == [.lend(1, lease: lease)])
+        #expect(coalescer.canGrant(lease))
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: false)) == [.grant(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 2)) == [])
-        #expect(handle(.abandoned(waiter: 1)) == [.lend(3, lease: lease)])
+        #expect(handle(.abandoned(waiter: 1)) == [.grant(3, lease: lease)])
         #expect(coalescer.lease(of: 3) == lease && coalescer.lease(of: 4) == nil)
         #expect(handle(.delivered(by: 3, waiter: 6)) == [])
         #expect(coalescer.lease(of: 3) == nil)
@@ -122,7 +122,7 @@ import PeerCacheTestTraits
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
         miss(2, lease: 8)
-        #expect(handle(.needsDataSource(lease: lease, hasLoader: hasLoader)) == [.lend(1, lease: lease)])
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: hasLoader)) == [.grant(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 1)) == [.noWaiterCanLoad(lease: lease)])
         #expect(handle(caller(3, lease: 9)) == (hasLoader ? [] : [.startLoader(key, lease: stamp(9))]))
         #expect(handle(.finished(lease: lease)) == [.resume(hasLoader ? [2, 3] : [2], lease: lease)])
@@ -131,7 +131,7 @@ import PeerCacheTestTraits
     @Test mutating func loadIsCancelledWhenLeaseholderLeavesAndNoWaitersRemain() {
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
-        #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.grant(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 1)) == [.cancelLoader(lease: lease)])
         #expect(coalescer.count == 0 && coalescer.lease(of: 1) == nil)
     }
@@ -141,11 +141,11 @@ import PeerCacheTestTraits
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7), late = Duration.milliseconds(2_500)
         _ = handle(caller(1, lease: 7))
-        #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
+        #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.grant(1, lease: lease)])
         if isWaiting { #expect(handle(caller(2, lease: 8)) == []) }
         #expect(handle(.tick, at: .milliseconds(2_499)) == [])
-        #expect(handle(.tick, at: late) == (isWaiting ? [.lend(2, lease: lease)] : []))
-        #expect(handle(caller(3, lease: 9), at: late) == (isWaiting ? [] : [.lend(3, lease: lease)]))
+        #expect(handle(.tick, at: late) == (isWaiting ? [.grant(2, lease: lease)] : []))
+        #expect(handle(caller(3, lease: 9), at: late) == (isWaiting ? [] : [.grant(3, lease: lease)]))
         #expect(handle(caller(4, lease: 10), at: .seconds(4)) == [])
         #expect(handle(.tick, at: .seconds(4)) == [])
         // The first result to be delivered wins.

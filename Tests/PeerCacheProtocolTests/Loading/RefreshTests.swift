@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         handle(.refresh(key ?? self.key, lease: stamp(lease), latestKnownStamp: stamp(1)))
     }
 
-    private func progress(guard known: UInt64 = 1) -> LoadCoalescer.Progress {
+    private func progress(latestKnown known: UInt64 = 1) -> LoadCoalescer.Progress {
         coalescer.progress(of: key, latestKnownStamp: stamp(known), now: now)
     }
 
@@ -93,7 +93,7 @@ import PeerCacheTestTraits
     /// The running load may return the value that was just removed.
     @Test mutating func refreshDoesNotJoinLoadThatBeganBeforeChange() {
         refresh(lease: 7)
-        #expect(progress(guard: 9) == .none)
+        #expect(progress(latestKnown: 9) == .none)
         handle(.refresh(key, lease: stamp(10), latestKnownStamp: stamp(9)))
         #expect(effects == [.startLoader(key, lease: stamp(7)), .startLoader(key, lease: stamp(10))])
     }

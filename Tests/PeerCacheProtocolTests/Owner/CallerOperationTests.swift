@@ -25,12 +25,12 @@ import PeerCacheTestTraits
 
     @Test func writeWaitsForSuccessorAndIsResent() {
         let bench = Bench(.write)
-        #expect(bench.next(.begins) == .ask(Self.one))
+        #expect(bench.next(.started) == .send(Self.one))
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
         bench.owner = Self.two
-        #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .ask(Self.two))
+        #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .send(Self.two))
         #expect(bench.next(.refused(isAgreed: true)) == .wait(for: nil, nanoseconds: 50_000_000))
-        #expect(bench.next(.waited(wasSignalled: false), after: 50_000_000) == .ask(Self.two))
+        #expect(bench.next(.waited(wasSignalled: false), after: 50_000_000) == .send(Self.two))
         #expect(bench.operation.isAmbiguous)
         // All waits share one deadline.
         #expect(bench.next(.unanswered(.unreachable)) == .wait(for: Self.two, nanoseconds: 950_000_000))
@@ -41,7 +41,7 @@ import PeerCacheTestTraits
     @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, waitsForOwner: true), .write, .update], [false, true])
     func retriesAndPlacementChangesShareOneDeadline(kind: CallerOperation.Kind, placementChanges: Bool) {
         let bench = Bench(kind)
-        var step = bench.next(.begins), lastRequestAt = bench.now
+        var step = bench.next(.started), lastRequestAt = bench.now
         while step != .load, step != .fail, bench.now < 60 * Self.second {
             if let time = nanoseconds(step) {
                 step = bench.next(.waited(wasSignalled: placementChanges), after: time)
@@ -61,18 +61,18 @@ import PeerCacheTestTraits
 
     @Test func throwingReadSharesDeadlineBetweenFailoverAndRejections() {
         let bench = Bench(.read(loads: false, waitsForOwner: true))
-        _ = bench.next(.begins)
+        _ = bench.next(.started)
         _ = bench.next(.unanswered(.closed))
-        #expect(bench.next(.waited(wasSignalled: false)) == .askReplicas(of: Self.one))
+        #expect(bench.next(.waited(wasSignalled: false)) == .readReplicas(of: Self.one))
         #expect(bench.next(.missedAtReplicas(isReached: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
         bench.owner = Self.two
-        #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .ask(Self.two))
+        #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .send(Self.two))
         #expect(bench.next(.refused(isAgreed: true), after: Self.second) == .load)
     }
 
     @Test func unsentWriteIsNotAmbiguous() {
         let bench = Bench(.write)
-        _ = bench.next(.begins)
+        _ = bench.next(.started)
         _ = bench.next(.unanswered(.unreachable))
         #expect(bench.next(.waited(wasSignalled: false), after: 2 * Self.second) == .fail)
         #expect(!bench.operation.isAmbiguous)
@@ -80,19 +80,19 @@ import PeerCacheTestTraits
 
     @Test func waitingForUnresponsiveOwnerCountsAgainstDeadline() {
         let early = Bench(.write), late = Bench(.write)
-        for bench in [early, late] { _ = bench.next(.begins) }
+        for bench in [early, late] { _ = bench.next(.started) }
         #expect(early.next(.unanswered(.timedOut, mayHaveWritten: true), after: Self.second) == .wait(for: nil, nanoseconds: Self.second))
-        #expect(early.next(.waited(wasSignalled: true)) == .ask(Self.one))
+        #expect(early.next(.waited(wasSignalled: true)) == .send(Self.one))
         #expect(late.next(.unanswered(.timedOut, mayHaveWritten: true), after: 2 * Self.second) == .fail)
     }
 
     /// A write that crashes its receiver must not take down the whole cluster.
     @Test func writeIsSentAtMostThreeTimes() {
         let bench = Bench(.write)
-        _ = bench.next(.begins)
+        _ = bench.next(.started)
         for _ in 0..<2 {
             #expect(nanoseconds(bench.next(.unanswered(.closed, mayHaveWritten: true))) != nil)
-            #expect(bench.next(.waited(wasSignalled: true)) == .ask(Self.one))
+            #expect(bench.next(.waited(wasSignalled: true)) == .send(Self.one))
         }
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .fail)
     }
@@ -100,10 +100,10 @@ import PeerCacheTestTraits
     @Test func updateWithUnknownOutcomeIsNotResent() {
         for failure in [CallerOperation.TransportFailure.closed, .timedOut] {
             let bench = Bench(.update)
-            _ = bench.next(.begins)
+            _ = bench.next(.started)
             // The update's read has no side effects, so it can be retried.
             #expect(nanoseconds(bench.next(.unanswered(failure))) != nil)
-            #expect(bench.next(.waited(wasSignalled: true)) == .ask(Self.one))
+            #expect(bench.next(.waited(wasSignalled: true)) == .send(Self.one))
             #expect(bench.next(.unanswered(failure, mayHaveWritten: true)) == .fail)
             #expect(bench.operation.isAmbiguous)
         }
@@ -111,39 +111,39 @@ import PeerCacheTestTraits
 
     @Test func conflictingUpdateIsRetriedUntilDeadline() {
         let bench = Bench(.update)
-        _ = bench.next(.begins)
-        for _ in 0..<3 { #expect(bench.next(.conflict, after: Self.second / 2) == .ask(Self.one)) }
+        _ = bench.next(.started)
+        for _ in 0..<3 { #expect(bench.next(.conflict, after: Self.second / 2) == .send(Self.one)) }
         #expect(bench.next(.conflict, after: Self.second / 2) == .fail)
     }
 
     @Test func tooLateResponseIsRetriedOnlyOnce() {
         let bench = Bench(.write)
-        _ = bench.next(.begins)
-        #expect(bench.next(.tooLate) == .ask(Self.one))
+        _ = bench.next(.started)
+        #expect(bench.next(.tooLate) == .send(Self.one))
         #expect(bench.next(.tooLate) == .fail)
     }
 
     @Test func readTriesReplicasAndThenWaitsForSuccessor() {
         let bench = Bench(.read(loads: true))
-        #expect(bench.next(.begins) == .ask(Self.one))
+        #expect(bench.next(.started) == .send(Self.one))
         #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be available")
-        #expect(bench.next(.waited(wasSignalled: false)) == .askReplicas(of: Self.one))
+        #expect(bench.next(.waited(wasSignalled: false)) == .readReplicas(of: Self.one))
         #expect(bench.next(.missedAtReplicas(isReached: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
-        #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .ask(Self.one))
-        #expect(bench.next(.unanswered(.unreachable)) == .askReplicas(of: Self.one))
+        #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .send(Self.one))
+        #expect(bench.next(.unanswered(.unreachable)) == .readReplicas(of: Self.one))
         #expect(bench.next(.missedAtReplicas(isReached: true)) == .load)
     }
 
     @Test func readWithLoaderDoesNotWaitForSuccessorOfUnresponsiveOwner() {
         for loads in [false, true] {
             let bench = Bench(.read(loads: loads))
-            _ = bench.next(.begins)
-            #expect(bench.next(.unanswered(.timedOut)) == .askReplicas(of: Self.one))
+            _ = bench.next(.started)
+            #expect(bench.next(.unanswered(.timedOut)) == .readReplicas(of: Self.one))
             #expect(bench.next(.missedAtReplicas(isReached: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
             if !loads { #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .load) }
         }
         let bench = Bench(.read(loads: false))
-        _ = bench.next(.begins)
+        _ = bench.next(.started)
         _ = bench.next(.unanswered(.timedOut))
         #expect(bench.next(.missedAtReplicas(isReached: false)) == .load, "the owner has been unreachable for too long")
     }
@@ -156,7 +156,7 @@ import PeerCacheTestTraits
         for kind in [CallerOperation.Kind.read(loads: true), .read(loads: false), .write, .update] {
             for event in events {
                 let bench = Bench(kind)
-                var step = bench.next(.begins), steps = 0
+                var step = bench.next(.started), steps = 0
                 while step != .load, step != .fail {
                     steps += 1
                     if steps > 5_000 {
@@ -165,7 +165,7 @@ import PeerCacheTestTraits
                     }
                     if let time = nanoseconds(step) {
                         step = bench.next(.waited(wasSignalled: false), after: time)
-                    } else if case .askReplicas = step {
+                    } else if case .readReplicas = step {
                         step = bench.next(.missedAtReplicas(isReached: true), after: 1_000_000)
                     } else {
                         step = bench.next(event, after: 1_000_000)
@@ -174,7 +174,7 @@ import PeerCacheTestTraits
             }
             let bench = Bench(kind)
             bench.owner = nil
-            let step = bench.next(.begins)
+            let step = bench.next(.started)
             #expect(step == .load || step == .fail)
         }
     }

@@ -37,7 +37,7 @@ import PeerCacheTestTraits
 
         /// Lets Z and X vote in the third list. Y has adopted that list too, but does not vote in it.
         mutating func voteLate() {
-            stage.settle([z, x, y, v], mute: [y])
+            stage.settle([z, x, y, v], droppingSealsFrom: [y])
             #expect(stage.votes(z) && stage.votes(x) && !stage.votes(y))
             #expect(stage.write(3, at: z, asking: [z, x]) == .done)
             stage.lose()
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
         schedule.voteLate()
         let (a, b, w, x, y) = (schedule.a, schedule.b, schedule.w, schedule.x, schedule.y)
         schedule.stage.table([a, b, w, x, y])
-        schedule.stage.settle([a, b, w, x, y], mute: [x])
+        schedule.stage.settle([a, b, w, x, y], droppingSealsFrom: [x])
         #expect(schedule.stage.votes(a) && schedule.stage.votes(y))
         #expect(schedule.stage.get(at: y, from: [y, a]) == .hit(3))
         #expect(schedule.stage.violation == nil)
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         var schedule = try Schedule()
         let (c, v, w, x, y, z) = (schedule.c, schedule.v, schedule.w, schedule.x, schedule.y, schedule.z)
         schedule.stage.table([y, w, c], knownTo: [y])
-        schedule.stage.settle([z, x, v, y], mute: [y])
+        schedule.stage.settle([z, x, v, y], droppingSealsFrom: [y])
         #expect(!schedule.stage.votes(z) && !schedule.stage.votes(x))
         schedule.stage.table([z, x, y, v])
         schedule.stage.settle([z, x, y, v])

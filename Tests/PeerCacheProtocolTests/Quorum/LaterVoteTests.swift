@@ -16,7 +16,7 @@ import PeerCacheTestTraits
         configuration.slotRange = 0..<10
         func answer(_ seal: Seal, of peer: PeerID, knowsFirst: Bool) -> SealResponse {
             var answer = SealResponse()
-            answer.founded = seal.slots
+            answer.previouslyVoted = seal.slots
             let together =
                 peer == both
                 ? VoterList(

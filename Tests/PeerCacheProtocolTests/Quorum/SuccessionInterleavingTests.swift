@@ -91,7 +91,7 @@ import PeerCacheTestTraits
             let (a, b, c, d, e, f) = (order[0], order[1], order[5], order[2], order[3], order[4])
             var stage = try stage(6, mutant, voters: [a, b, c])
             stage.table([a, c, d, e])
-            stage.settle([a, c, d, e], mute: [c])
+            stage.settle([a, c, d, e], droppingSealsFrom: [c])
             #expect(stage.votes(d) && stage.votes(e) && !stage.votes(c))
             #expect(stage.write(2, at: d, asking: [d, e]) == .done)
             stage.lose()
@@ -215,7 +215,7 @@ import PeerCacheTestTraits
         #expect(stage.write(2, at: p, asking: [p, s, t]) == .done)
         stage.lose()
         stage.table([p, q, r])
-        stage.settle([p, q, r], mute: [q, r])
+        stage.settle([p, q, r], droppingSealsFrom: [q, r])
         stage.crash(s)
         stage.crash(t)
         stage.table([p, q, r, a, b, c])
@@ -368,7 +368,7 @@ import PeerCacheTestTraits
             stage.settle(one)
             #expect(stage.write(1, at: one[0], asking: one) == .done)
             stage.table(one + two)
-            stage.settle(one + two, mute: one)
+            stage.settle(one + two, droppingSealsFrom: one)
             for _ in 0..<2 {
                 stage.table(two + three)
                 for _ in 0..<2 { stage.settle(two + three) }

@@ -42,7 +42,7 @@ import PeerCacheTestTraits
         #expect(dirty.all == buckets(4) && dirty.take(at: 125_999) == nil)
         #expect(dirty.take(at: 126_000) == buckets(4))
         // A repeat that is scheduled while a request is in flight keeps its own time.
-        dirty.scheduleRepeat(buckets(5), late: 10_000, lag: 5_000, at: 126_000)
+        dirty.scheduleRepeat(buckets(5), delay: 10_000, lag: 5_000, at: 126_000)
         dirty.requeue(at: 126_000)
         #expect(dirty.take(at: 126_000) == buckets(4))
         dirty.acknowledge(at: 126_000, lag: 5_000)

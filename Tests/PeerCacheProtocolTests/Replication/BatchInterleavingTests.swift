@@ -21,13 +21,13 @@ import PeerCacheTestTraits
 
     private var context: BatchContext {
         BatchContext(
-            cache: { [cache = target.cache] _ in cache }, holds: { _, _ in true }, hash: { [hash = key.id.hash] _, _ in hash },
+            cache: { [cache = target.cache] _ in cache }, isReplica: { _, _ in true }, hash: { [hash = key.id.hash] _, _ in hash },
             accepts: { _ in true }, now: StoreFixture.now)
     }
 
-    private func takeIn(_ page: [UInt8], isDoubtful: Bool = false) throws {
+    private func merge(_ page: [UInt8], isPossiblyStale: Bool = false) throws {
         _ = try page.withUnsafeBytes {
-            try target.store.merge($0, request: PullRequest(slots: [target.slot], bucket: 0), isPossiblyStale: isDoubtful, context)
+            try target.store.merge($0, request: PullRequest(slots: [target.slot], bucket: 0), isPossiblyStale: isPossiblyStale, context)
         }
     }
 
@@ -35,17 +35,17 @@ import PeerCacheTestTraits
         source.apply(key, StoreFixture.stamp(5))
         let page = try page(source)
         target.apply(key, StoreFixture.stamp(9))
-        try takeIn(page)
-        #expect(target.held(key)?.stamp == StoreFixture.stamp(9))
+        try merge(page)
+        #expect(target.storedInfo(key)?.stamp == StoreFixture.stamp(9))
     }
 
     /// The tombstone is evicted before the batch is built, so the batch carries only the watermark.
     @Test func watermarkFromBatchRejectsLateWrite() throws {
         source.applyTombstone(key, StoreFixture.stamp(9))
         #expect(source.drop(key))
-        try takeIn(try page(source))
+        try merge(try page(source))
         #expect(target.apply(key, StoreFixture.stamp(5)) == .discarded)
-        #expect(target.held(key) == nil)
+        #expect(target.storedInfo(key) == nil)
     }
 
     @Test func repairDoesNotRestoreDroppedEntry() throws {
@@ -55,8 +55,8 @@ import PeerCacheTestTraits
         let bucket = BucketIndex(hash: key.id.hash)
         let summary = try #require(source.store.summary(of: bucket, now: StoreFixture.now))
         #expect(target.store.differences(from: [summary], now: StoreFixture.now) { _ in true } == [])
-        try takeIn(try page(source))
-        #expect(target.held(key) == nil && source.held(key) != nil)
+        try merge(try page(source))
+        #expect(target.storedInfo(key) == nil && source.storedInfo(key) != nil)
     }
 
     /// The old watermarks would otherwise reject the transferred entries.
@@ -66,8 +66,8 @@ import PeerCacheTestTraits
         target.store.release(target.slot)
         target.store.adopt(target.slot)
         source.apply(key, StoreFixture.stamp(5))
-        try takeIn(try page(source))
-        #expect(target.held(key)?.stamp == StoreFixture.stamp(5))
+        try merge(try page(source))
+        #expect(target.storedInfo(key)?.stamp == StoreFixture.stamp(5))
     }
 
     /// The former owner's clock is ahead. Its report carries that clock, so the new owner's stamps are still higher.
@@ -85,7 +85,7 @@ import PeerCacheTestTraits
         source.apply(key, StoreFixture.stamp(5))
         let page = try page(source)
         target.store.raiseClearWatermark(target.cache, to: StoreFixture.stamp(9))
-        try takeIn(page)
+        try merge(page)
         #expect(target.read(key) == nil)
     }
 }

@@ -32,14 +32,14 @@ import PeerCacheTestTraits
         let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { _ in [0] })
         meanwhile()
         let context = BatchContext(
-            cache: { [cache = target.cache] _ in cache }, holds: { _, _ in true },
+            cache: { [cache = target.cache] _ in cache }, isReplica: { _, _ in true },
             hash: { _, bytes in (UInt8(String(decoding: bytes, as: UTF8.self)).map(neighbour) ?? key).id.hash }, accepts: { _ in true },
             now: now)
         let result = try page.withUnsafeBytes {
             try target.store.apply(batch: $0, request: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
         }
         fetch()
-        for floor in result.watermarks { target.store.raiseFloor(floor) }
+        for floor in result.watermarks { target.store.raiseWatermark(floor) }
         target.store.apply(.endReplacement, to: target.slot, caches: caches)
     }
 
@@ -47,14 +47,14 @@ import PeerCacheTestTraits
         source.apply(key, stamp(5))
         target.store.raiseWatermark(of: key.id.bucket, to: stamp(50))
         try transfer(.replace(keepingSince: stamp(100).clock))
-        #expect(target.held(key)?.stamp == stamp(5))
+        #expect(target.storedInfo(key)?.stamp == stamp(5))
     }
 
     @Test(arguments: [1, 100] as [UInt8]) func entriesThatExpireInTransitRejectNoOthers(count: UInt8) throws {
         for number in 0..<count { source.apply(neighbour(number), stamp(20), ttl: .seconds(1)) }
         source.apply(neighbour(count), stamp(5))
         try transfer(.replace(keepingSince: stamp(100).clock), now: StoreFixture.now.later(by: 100))
-        #expect(target.held(neighbour(0)) == nil && target.held(neighbour(count))?.stamp == stamp(5))
+        #expect(target.storedInfo(neighbour(0)) == nil && target.storedInfo(neighbour(count))?.stamp == stamp(5))
     }
 
     @Test func entryThatIsDroppedDuringReplacementRejectsNoOthers() throws {
@@ -63,7 +63,7 @@ import PeerCacheTestTraits
             target.apply(neighbour(2), stamp(101))
             _ = target.drop(neighbour(2))
         }
-        #expect(target.held(neighbour(1))?.stamp == stamp(5))
+        #expect(target.storedInfo(neighbour(1))?.stamp == stamp(5))
     }
 
     @Test func manyDropsDuringReplacementStillRejectTheirOlderEntries() throws {
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
                 _ = target.drop(key)
             }
         }
-        #expect(keys.allSatisfy { target.held($0) == nil })
+        #expect(keys.allSatisfy { target.storedInfo($0) == nil })
     }
 
     @Test func tombstoneStaysWhileDeferredValuesAreFetched() throws {
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
         source.apply(neighbour(1), stamp(2), bytes: 20_000)
         source.store.raiseWatermark(of: key.id.bucket, to: stamp(20))
         try transfer(.replace(keepingSince: stamp(100).clock), fetch: { target.apply(key, stamp(3)) })
-        #expect(target.held(key) == nil)
+        #expect(target.storedInfo(key) == nil)
     }
 
     @Test(arguments: [false, true]) func divergedPeerSkipsVersionedEntryOnlyAfterAnInvalidation(isInvalidated: Bool) throws {
@@ -92,30 +92,30 @@ import PeerCacheTestTraits
         if isInvalidated { target.applyTombstone(key, stamp(20)) } else { target.store.raiseWatermark(of: key.id.bucket, to: stamp(20)) }
         // A later step of the same takeover may offer the entry again.
         try transfer(.replaceDiverged(since: stamp(10).clock), fetch: { if isInvalidated { target.apply(key, stamp(5)) } })
-        #expect((target.held(key) == nil) == isInvalidated)
+        #expect((target.storedInfo(key) == nil) == isInvalidated)
     }
 
     @Test func removalFromBeforeTheOtherGroupsOriginCarriesOver() throws {
         target.apply(key, stamp(5))
         source.applyTombstone(key, stamp(30))
         try transfer(.mergeDiverged(since: stamp(100).clock))
-        #expect(target.held(key)?.isTombstone == true)
+        #expect(target.storedInfo(key)?.isTombstone == true)
     }
 
     @Test func mergeOfRemovalsTakesNoValues() throws {
         source.apply(key, stamp(20))
         try transfer(.mergeRemovals, isReloadable: true)
-        #expect(target.held(key) == nil)
+        #expect(target.storedInfo(key) == nil)
         target.apply(key, stamp(5))
         source.applyTombstone(key, stamp(30))
         try transfer(.mergeRemovals)
-        #expect(target.held(key)?.isTombstone == true)
+        #expect(target.storedInfo(key)?.isTombstone == true)
     }
 
     @Test func replacementDiscardsEntryThatSourceLacks() throws {
         target.apply(key, stamp(5))
         try transfer(.replace(keepingSince: stamp(100).clock))
-        #expect(target.held(key) == nil)
+        #expect(target.storedInfo(key) == nil)
     }
 
     /// The source has dropped a newer value, for example because it expired. Keeping the tombstone would admit writes between the two
@@ -126,7 +126,7 @@ import PeerCacheTestTraits
         _ = source.drop(key)
         try transfer(.replace(keepingSince: stamp(100).clock))
         target.apply(key, stamp(10))
-        #expect(target.held(key) == nil)
+        #expect(target.storedInfo(key) == nil)
     }
 
     @Test func replacementKeepsTombstoneAboveSourcesWatermark() throws {
@@ -134,7 +134,7 @@ import PeerCacheTestTraits
         source.apply(key, stamp(20))
         _ = source.drop(key)
         try transfer(.replace(keepingSince: stamp(100).clock))
-        #expect(target.held(key)?.stamp == stamp(30))
+        #expect(target.storedInfo(key)?.stamp == stamp(30))
     }
 
     @Test func replacementKeepsTombstoneWithSourceVersion() throws {
@@ -144,7 +144,7 @@ import PeerCacheTestTraits
         source.apply(key, stamp(20))
         _ = source.drop(key)
         try transfer(.replace(keepingSince: stamp(100).clock))
-        #expect(target.held(key)?.stamp == stamp(5))
+        #expect(target.storedInfo(key)?.stamp == stamp(5))
     }
 
     @Test(arguments: [false, true]) func writeDuringReplacementWins(isEvicted: Bool) throws {
@@ -153,16 +153,16 @@ import PeerCacheTestTraits
             target.apply(key, stamp(101))
             if isEvicted { _ = target.drop(key) }
         }
-        #expect(target.held(key)?.stamp == (isEvicted ? nil : stamp(101)))
+        #expect(target.storedInfo(key)?.stamp == (isEvicted ? nil : stamp(101)))
     }
 
     @Test func mergeTakesOnlyWritesOfLastTerm() throws {
         source.apply(key, stamp(5))
         try transfer(.merge(since: stamp(10).clock))
-        #expect(target.held(key) == nil)
+        #expect(target.storedInfo(key) == nil)
         source.apply(key, stamp(15))
         try transfer(.merge(since: stamp(10).clock))
-        #expect(target.held(key)?.stamp == stamp(15))
+        #expect(target.storedInfo(key)?.stamp == stamp(15))
     }
 
     /// Runs a merge of two groups in one of its two directions, and returns the resulting entry.
@@ -172,7 +172,7 @@ import PeerCacheTestTraits
         let since = stamp(10).clock
         if establishedIsLocal { write(target, source) } else { write(source, target) }
         try transfer(establishedIsLocal ? .mergeDiverged(since: since) : .replaceDiverged(since: since), isReloadable: isReloadable)
-        return target.held(key)
+        return target.storedInfo(key)
     }
 
     @Test(arguments: [false, true], [false, true])

@@ -35,16 +35,16 @@ import PeerCacheTestTraits
         }
     }
 
-    private func raiseFloor(_ fixture: StoreFixture, to milliseconds: Int) {
+    private func raiseWatermark(_ fixture: StoreFixture, to milliseconds: Int) {
         fixture.store.raiseWatermark(of: key.id.bucket, to: StoreFixture.stamp(milliseconds)) { _ in .zero }
     }
 
     /// Merges the source's entries into the target, as if it were one of several sources.
-    private func takeIn(isConcerned: @escaping (CacheIndex) -> Bool = { _ in true }) throws {
+    private func mergeBatch(isConcerned: @escaping (CacheIndex) -> Bool = { _ in true }) throws {
         let request = PullRequest(slots: [source.slot], bucket: 0)
         let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { $0 == CacheIndex(0) ? [0] : [1] })
         let context = BatchContext(
-            cache: { $0.first.map { CacheIndex(UInt16($0)) } }, holds: { _, _ in true },
+            cache: { $0.first.map { CacheIndex(UInt16($0)) } }, isReplica: { _, _ in true },
             isSourceAuthoritative: { cache, _ in isConcerned(cache) },
             hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 }, accepts: { _ in true }, now: StoreFixture.now)
         let result = try page.withUnsafeBytes { try target.store.merge($0, request: request, isPossiblyStale: true, context) }
@@ -53,12 +53,12 @@ import PeerCacheTestTraits
 
     /// The earlier watermark comes from other caches, so it cannot cover any entry of the cache that the source is fetching.
     @Test func earlierWatermarkDoesNotApplyToCacheThatSourceIsFetching() throws {
-        raiseFloor(source, to: 100)
+        raiseWatermark(source, to: 100)
         source.store.beginTransfer(source.slot, [few])
         target.apply(key, StoreFixture.stamp(5))
         target.apply(other, StoreFixture.stamp(5))
-        try takeIn()
-        #expect(target.held(key) != nil && target.held(other) == nil)
+        try mergeBatch()
+        #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
     }
 
     /// The source is fetching two caches. A drop applies only to its own cache, even if the older value reaches the target later.
@@ -69,20 +69,20 @@ import PeerCacheTestTraits
         #expect(source.drop(key))
         if hasOldEntry { target.apply(key, StoreFixture.stamp(5)) }
         target.apply(other, StoreFixture.stamp(5))
-        try takeIn()
-        #expect(target.held(key) == nil && target.held(other) != nil)
+        try mergeBatch()
+        #expect(target.storedInfo(key) == nil && target.storedInfo(other) != nil)
         #expect(target.apply(key, StoreFixture.stamp(5)) == .discarded)
-        #expect(target.guardStamp(other) == StoreFixture.stamp(5))
+        #expect(target.knownStamp(other) == StoreFixture.stamp(5))
     }
 
     /// The source replicates the slot for only one of the two caches.
     @Test func entriesAreKeptIfSourceIsNotAuthoritativeForTheirCache() throws {
         target.store.beginTransfer(target.slot, [few, many])
-        raiseFloor(source, to: 100)
+        raiseWatermark(source, to: 100)
         target.apply(key, StoreFixture.stamp(5))
         target.apply(other, StoreFixture.stamp(5))
-        try takeIn { [many] in $0 == many }
-        #expect(target.held(key) != nil && target.held(other) == nil)
+        try mergeBatch { [many] in $0 == many }
+        #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
         // Entries of that cache from another source are still accepted.
         let late = Self.neighbour(of: key, "late", source)
         #expect(target.apply(late, StoreFixture.stamp(5)) == .stored)

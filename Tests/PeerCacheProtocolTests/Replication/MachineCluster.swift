@@ -44,10 +44,10 @@ struct MachineCluster {
         var effects: [ReplicaMachine.Effect] = []
         now += 1_000
         machines[peer].handle(input, now: Instant(nanoseconds: now, hlc: UInt64(now)), isEmpty: { _ in false }, into: &effects)
-        carryOut(effects, at: peer)
+        perform(effects, at: peer)
     }
 
-    private mutating func carryOut(_ effects: [ReplicaMachine.Effect], at peer: Int) {
+    private mutating func perform(_ effects: [ReplicaMachine.Effect], at peer: Int) {
         for effect in effects {
             if case .store(_, let change) = effect { changes.append((peer, change)) }
             if case .publish(let slot, let availability) = effect { availabilities[peer][slot.index] = availability }
@@ -58,7 +58,7 @@ struct MachineCluster {
     }
 
     /// Gives a new placement to the placed and the leaving peers. Peers with higher numbers have later start times.
-    mutating func place(_ placed: [Int], leaving: [Int] = [], voters: Int = 0) throws {
+    mutating func setPlacement(_ placed: [Int], leaving: [Int] = [], voters: Int = 0) throws {
         let members = placed.map { PlacementMember(id: ids[$0], started: UInt64($0 + 1)) }, present = (placed + leaving).sorted()
         placement = try Placement.build(members: members, digest: placement.digest + 1, ranks: 7)
         for peer in present {
@@ -85,7 +85,7 @@ struct MachineCluster {
             if case .missed = call.question { handle(.missed(slots, reportedBy: ids[call.from]), at: call.to) }
             var effects: [ReplicaMachine.Effect] = []
             var answer = machines[call.to].answer(to: slots, of: ids[call.from], isEmpty: { _ in false }, into: &effects)
-            carryOut(effects, at: call.to)
+            perform(effects, at: call.to)
             if legacy.contains(call.to) { answer.report = nil }
             return .reported(answer)
         case .pull(let request, _, let digest):

@@ -9,11 +9,11 @@ import PeerCacheTestTraits
 
     private func id(_ number: Int) -> PeerID { PeerID(high: UInt64(number), low: UInt64(number)) }
 
-    /// Returns a view with members 1 to `count`. Those in `gone` have died of `cause`, or have left if it is `nil`.
-    private func view(_ count: Int, gone: [Int] = [], cause: DeathCause? = .silent) -> MembershipView {
+    /// Returns a view with members 1 to `count`. Those in `departed` have died of `cause`, or have left if it is `nil`.
+    private func view(_ count: Int, departed: [Int] = [], cause: DeathCause? = .silent) -> MembershipView {
         let members = (1...count).map { number in
             let record = MemberRecord(id: id(number), address: PeerAddress(host: "127.0.0.1", port: 1))
-            return gone.contains(number)
+            return departed.contains(number)
                 ? Member(record, status: cause == nil ? .left : .dead, cause: cause) : Member(record, status: .alive)
         }
         return MembershipView(me: id(1), members: members, version: 1, digest: 1)
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
 
     @Test func minorityContinuesOnlyAfterIsolationTimeout() {
         var lease = joined(1, of: 3)
-        lease.update(view(3, gone: [2, 3]), now: 8 * Self.second)
+        lease.update(view(3, departed: [2, 3]), now: 8 * Self.second)
         renew(&lease, by: [], during: 9...37)
         #expect(lease.status == .lapsed)
         lease.tick(now: 38 * Self.second)
@@ -79,14 +79,14 @@ import PeerCacheTestTraits
 
     @Test func newcomersDoNotMakeMinorityAuthoritative() {
         var lease = joined(1, of: 3)
-        lease.update(view(6, gone: [2, 3]), now: 8 * Self.second)
+        lease.update(view(6, departed: [2, 3]), now: 8 * Self.second)
         renew(&lease, by: [4, 5, 6], during: 9...20)
         #expect(lease.status == .lapsed)
     }
 
     @Test(arguments: [nil, DeathCause.crashed, .replaced]) func membersThatAreKnownToBeGoneDoNotCount(cause: DeathCause?) {
         var lease = joined(3, of: 3)
-        lease.update(view(3, gone: [1, 2], cause: cause), now: Self.second)
+        lease.update(view(3, departed: [1, 2], cause: cause), now: Self.second)
         renew(&lease, by: [], during: 2...10)
         #expect(lease.status == .held && lease.generation == 1)
     }
@@ -94,14 +94,14 @@ import PeerCacheTestTraits
     @Test func majorityStopsCountingUnresponsiveMembers() {
         var lease = joined(5, of: 5)
         renew(&lease, by: [3, 4], during: 1...8)
-        lease.update(view(5, gone: [1, 2]), now: 8 * Self.second)
+        lease.update(view(5, departed: [1, 2]), now: 8 * Self.second)
         renew(&lease, by: [4], during: 9...20)
         #expect(lease.status == .held)
     }
 
     @Test func membersThatThisPeerBelievesDeadCannotRenewItsLease() {
         var lease = joined(1, of: 3)
-        lease.update(view(3, gone: [2, 3]), now: 8 * Self.second)
+        lease.update(view(3, departed: [2, 3]), now: 8 * Self.second)
         renew(&lease, by: [2, 3], during: 9...10)
         #expect(lease.status == .lapsed)
         lease.update(view(3), now: 10 * Self.second)

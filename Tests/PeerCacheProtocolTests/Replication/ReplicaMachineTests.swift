@@ -7,7 +7,7 @@ import PeerCacheTestTraits
     /// Returns a cluster of `placed` settled peers, with one more that has not joined yet.
     private func settled(_ placed: Int, copies: [Int]) throws -> MachineCluster {
         var cluster = MachineCluster(peers: placed + 1, copies: copies)
-        try cluster.place(Array(0..<placed))
+        try cluster.setPlacement(Array(0..<placed))
         cluster.run()
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         cluster.pages = []
@@ -16,7 +16,7 @@ import PeerCacheTestTraits
 
     @Test func newOwnerServesOnlySlotsThatItHasFetched() throws {
         var cluster = try settled(2, copies: [2])
-        try cluster.place([0, 1, 2])
+        try cluster.setPlacement([0, 1, 2])
         cluster.run { !$0.isPull }
         #expect(cluster.servedCount(at: 2) == 0)
         #expect(cluster.machines[0].pendingHandoffCount > 0, "the previous owner keeps its copies")
@@ -27,18 +27,18 @@ import PeerCacheTestTraits
 
     @Test func takeoverWaitsForUnresponsiveMemberUntilItIsDeclaredDead() throws {
         var cluster = try settled(2, copies: [2])
-        try cluster.place([0, 1, 2])
+        try cluster.setPlacement([0, 1, 2])
         cluster.unresponsive = [0]
         cluster.run(seconds: 30)
         #expect(cluster.servedCount(at: 2) == 0)
-        try cluster.place([1, 2])
+        try cluster.setPlacement([1, 2])
         cluster.run()
         #expect(cluster.servedCount(at: 2) == cluster.slots(ownedBy: 2).count)
     }
 
     @Test func demandedSlotIsFetchedWhileBackgroundPageIsInFlight() throws {
         var cluster = try settled(1, copies: [1])
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         cluster.run { !$0.isPull }
         let background = cluster.calls.map(\.id), slot = try #require(cluster.slots(ownedBy: 1).last)
         cluster.handle(.demand(SlotSet([slot])), at: 1)
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
 
     @Test func newDemandsForLowSlotsDoNotStarveHighOnes() throws {
         var cluster = try settled(1, copies: [1])
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         cluster.run { !$0.isPull }
         let background = cluster.calls.map(\.id), slots = cluster.slots(ownedBy: 1)
         func deliverUrgentCall() {
@@ -67,7 +67,7 @@ import PeerCacheTestTraits
 
     @Test func takeoverSourceIsKnownOnlyBetweenFenceAndTransfer() throws {
         var cluster = try settled(2, copies: [2])
-        try cluster.place([1], leaving: [0])
+        try cluster.setPlacement([1], leaving: [0])
         let slot = try #require(Slot.all.last { cluster.availability(of: $0, at: 1) != .owner })
         #expect(cluster.machines[1].takeoverSource(of: slot) == nil, "the previous owner may still accept writes")
         cluster.run { !$0.isPull }
@@ -80,7 +80,7 @@ import PeerCacheTestTraits
         var cluster = try settled(3, copies: [3])
         let slots = cluster.slots(ownedBy: 2)
         cluster.unresponsive = [2]
-        try cluster.place([0, 1, 3])
+        try cluster.setPlacement([0, 1, 3])
         cluster.run { !$0.isPull }
         for peer in [0, 1, 3] {
             #expect(slots.contains { cluster.placement.owner(of: $0) == cluster.ids[peer] })
@@ -90,9 +90,9 @@ import PeerCacheTestTraits
 
     @Test(arguments: [1, 11] as [Int64]) func copiesSurviveOnlyShortTimeWithoutOwners(seconds: Int64) throws {
         var cluster = try settled(1, copies: [1])
-        try cluster.place([], leaving: [0])
+        try cluster.setPlacement([], leaving: [0])
         cluster.run(seconds: seconds)
-        try cluster.place([1], leaving: [0])
+        try cluster.setPlacement([1], leaving: [0])
         cluster.run()
         #expect(cluster.servedCount(at: 1) == Slot.count)
         #expect(cluster.pages.isEmpty == (seconds > 10))
@@ -100,7 +100,7 @@ import PeerCacheTestTraits
 
     @Test func orderlyHandoffTransfersOnlyToNewPeer() throws {
         var cluster = try settled(3, copies: [2, 3])
-        try cluster.place([0, 1, 2, 3])
+        try cluster.setPlacement([0, 1, 2, 3])
         cluster.run()
         #expect(!cluster.pages.isEmpty && cluster.pages.allSatisfy { $0.to == 3 })
     }
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
         var cluster = try settled(3, copies: [3])
         let slot = try #require(cluster.slots(ownedBy: 2).first)
         cluster.unresponsive = [2]
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         let successor = try #require(cluster.ids.firstIndex { $0 == cluster.placement.owner(of: slot) })
         cluster.run { !$0.isPull }
         #expect(cluster.availability(of: slot, at: successor) == .unavailable)
@@ -123,9 +123,9 @@ import PeerCacheTestTraits
     @Test func batchesStayFullWhenSlotsHaveDifferentModes() throws {
         var cluster = try settled(3, copies: [2, 3])
         cluster.unresponsive = [0]
-        try cluster.place([1, 2])
+        try cluster.setPlacement([1, 2])
         cluster.run { !$0.isPull }
-        try cluster.place([1, 2, 3])
+        try cluster.setPlacement([1, 2, 3])
         cluster.run(seconds: 2)
         let pages = cluster.pages.filter { $0.to == 3 }
         #expect(cluster.machines[3].unsettledCount == 0)
@@ -148,11 +148,11 @@ import PeerCacheTestTraits
         var cluster = try settled(2, copies: [2])
         let slot = try #require(cluster.slots(ownedBy: 0).first)
         cluster.unresponsive = [0]
-        try cluster.place([1])
+        try cluster.setPlacement([1])
         cluster.run()
         cluster.unresponsive = []
         cluster.handle(.authority(.lapsed), at: 0)
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         cluster.handle(.authority(.held), at: 0)
         cluster.run()
         #expect(cluster.pages.contains { $0.to == 0 && $0.modes[slot]?.isReplacement == true })
@@ -163,16 +163,16 @@ import PeerCacheTestTraits
         var cluster = try settled(2, copies: [2])
         let slot = try #require(cluster.slots(ownedBy: 0).first)
         cluster.unresponsive = [0]
-        try cluster.place([1])
+        try cluster.setPlacement([1])
         cluster.run()
         cluster.unresponsive = []
         if hasLapsed {
             cluster.handle(.authority(.lapsed), at: 0)
         } else {
             // The owner has declared the other peer dead too, and keeps serving until that peer has reported.
-            try cluster.place([0])
+            try cluster.setPlacement([0])
         }
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         cluster.machines[0].markDirty(slot, at: cluster.ids[1])
         cluster.run { if case .missed = $0.question { true } else { false } }
         cluster.handle(.authority(.held), at: 0)
@@ -185,12 +185,12 @@ import PeerCacheTestTraits
         var cluster = try settled(2, copies: [2])
         let owned = cluster.slots(ownedBy: 0)
         cluster.unresponsive = [0]
-        try cluster.place([1])
+        try cluster.setPlacement([1])
         cluster.run()
         cluster.unresponsive = []
         cluster.handle(.authority(.lapsed), at: 0)
-        try cluster.place([0, 1])
-        try cluster.place([0, 1, 2])
+        try cluster.setPlacement([0, 1])
+        try cluster.setPlacement([0, 1, 2])
         let slot = try #require(owned.first { cluster.placement.owner(of: $0) == cluster.ids[2] })
         cluster.machines[0].markDirty(slot, at: cluster.ids[1])
         cluster.run { $0.from == 0 }
@@ -215,12 +215,12 @@ import PeerCacheTestTraits
         var cluster = try settled(2, copies: [2])
         let (pausedSlot, otherSlot) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
         cluster.unresponsive = [0]
-        try cluster.place([1])
+        try cluster.setPlacement([1])
         cluster.handle(.authority(.heldInIsolation), at: 1)
         cluster.run()
         cluster.unresponsive = []
         cluster.handle(.resumed, at: 0)
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         cluster.run(seconds: 2)
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         #expect(
@@ -235,7 +235,7 @@ import PeerCacheTestTraits
         var cluster = try settled(3, copies: [1, 2])
         let before = cluster.placement, owned = cluster.slots(ownedBy: 2).count
         cluster.changes = []
-        try cluster.place([0, 1], leaving: [2])
+        try cluster.setPlacement([0, 1], leaving: [2])
         let replicaSlots = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
         let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }, ids = cluster.ids
         // Owners may fetch their slots, but replicas may not.
@@ -263,11 +263,11 @@ import PeerCacheTestTraits
 
     @Test func pageRequestedUnderEarlierPlacementIsNotApplied() throws {
         var cluster = try settled(1, copies: [1])
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         cluster.run { !$0.isPull }
         let call = try #require(cluster.calls.first { $0.isPull })
         #expect(!cluster.machines[1].batchModes(of: call.id).isEmpty)
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         #expect(cluster.machines[1].batchModes(of: call.id).isEmpty)
         cluster.handle(.answered(call.id, .pulled(slots: PullRequest.slotsMax, next: 0, bytes: 1)), at: 1)
         #expect(cluster.servedCount(at: 1) == 0)
@@ -275,8 +275,8 @@ import PeerCacheTestTraits
 
     @Test func establishedOwnerMergesWritesOfPeerThatStartedAlone() throws {
         var cluster = try settled(1, copies: [1])
-        try cluster.place([1])
-        try cluster.place([0, 1])
+        try cluster.setPlacement([1])
+        try cluster.setPlacement([0, 1])
         cluster.run()
         let unmoved = try #require(cluster.slots(ownedBy: 0).first), moved = try #require(cluster.slots(ownedBy: 1).first)
         #expect(cluster.pages.compactMap { $0.modes[unmoved] } == [.mergeDiverged(since: 2)])
@@ -287,7 +287,7 @@ import PeerCacheTestTraits
         var cluster = try settled(2, copies: [1, 2])
         let before = cluster.placement
         cluster.legacy = [0, 1]
-        try cluster.place([0, 1, 2])
+        try cluster.setPlacement([0, 1, 2])
         cluster.run()
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         let owned = Set(cluster.slots(ownedBy: 2))
@@ -298,7 +298,7 @@ import PeerCacheTestTraits
 
     @Test func lastPeerHasNothingToHandOffWhenItLeaves() throws {
         var cluster = try settled(1, copies: [2])
-        try cluster.place([], leaving: [0])
+        try cluster.setPlacement([], leaving: [0])
         #expect(cluster.machines[0].pendingHandoffCount == 0 && cluster.servedCount(at: 0) == 0)
     }
 
@@ -321,7 +321,7 @@ import PeerCacheTestTraits
 
     @Test func antiEntropyComparesEveryPairOfVoters() throws {
         var cluster = MachineCluster(peers: 4, copies: []), compared: [Slot: Set<[PeerID]>] = [:]
-        try cluster.place([0, 1, 2, 3], voters: 3)
+        try cluster.setPlacement([0, 1, 2, 3], voters: 3)
         let ids = cluster.ids
         cluster.run(seconds: ReplicaConfiguration().repairCycle.components.seconds + 1) { call in
             guard case .compare(let buckets) = call.question else { return true }

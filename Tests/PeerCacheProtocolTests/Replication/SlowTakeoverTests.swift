@@ -8,12 +8,12 @@ import PeerCacheTestTraits
     /// The late replica may have the only copy of a write that the crashed owner acknowledged.
     @Test(arguments: [false, true]) func successorOfCrashedOwnerWaitsForLateReplica(reportsInTime: Bool) throws {
         var cluster = MachineCluster(peers: 3, copies: [3])
-        try cluster.place([0, 1, 2])
+        try cluster.setPlacement([0, 1, 2])
         cluster.run()
         let slot = try #require(cluster.slots(ownedBy: 2).first)
         cluster.pages = []
         cluster.unresponsive = [2]
-        try cluster.place([0, 1])
+        try cluster.setPlacement([0, 1])
         let successor = try #require(cluster.ids.firstIndex { $0 == cluster.placement.owner(of: slot) }), replica = 1 - successor
 
         cluster.run(seconds: 5) { $0.to != replica || (reportsInTime && !$0.isPull) }
@@ -27,9 +27,9 @@ import PeerCacheTestTraits
     /// In a rolling deploy, the next peer starts while the others are still fetching the slots of the one that left.
     @Test func joinDuringAnotherTransferNeedsFewRequests() throws {
         var cluster = MachineCluster(peers: 5, copies: [2, 3])
-        try cluster.place([0, 1, 2, 3])
+        try cluster.setPlacement([0, 1, 2, 3])
         cluster.run()
-        try cluster.place([1, 2, 3], leaving: [0])
+        try cluster.setPlacement([1, 2, 3], leaving: [0])
         cluster.run { !$0.isPull }
         var batches = 0
         cluster.run { call in
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         }
         try #require(cluster.machines[1...3].allSatisfy { $0.unsettledCount > 0 })
 
-        try cluster.place([1, 2, 3, 4], leaving: [0])
+        try cluster.setPlacement([1, 2, 3, 4], leaving: [0])
         var requests = 0
         cluster.run(seconds: 2) { call in
             if call.from == 4 { requests += 1 }

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
     }
 
     /// The limits are looser for large clusters. With 100 peers, each has only 164 slots, so even a few displaced slots are noticeable.
-    static let bars = [
+    static let cases = [
         Limits(peers: 3, movedMax: 1.15, promotedMin: 0.99, sets: (8, 40)),
         Limits(peers: 5, movedMax: 1.15, promotedMin: 0.99, sets: (6, 40)),
         Limits(peers: 8, movedMax: 1.15, promotedMin: 0.99, sets: (3, 40)),
@@ -28,7 +28,7 @@ import PeerCacheTestTraits
         Limits(peers: 100, movedMax: 1.5, promotedMin: 0.92, sets: (1, 20)),
     ]
 
-    @Test(arguments: bars)
+    @Test(arguments: cases)
     func oneLeaveOrJoinMovesFewSlots(_ limits: Limits) throws {
         #if DEBUG
         let sets = limits.sets.debug
@@ -58,7 +58,7 @@ import PeerCacheTestTraits
         var random = SeededRandom(seed: 22)
         let members = PlacementMember.random(9, zones: 3, from: &random)
         let change = try Change(members, without: members[4].id, copies: 2)
-        #expect(change.copyKept >= 0.99, "seed 22")
+        #expect(change.replicaRetained >= 0.99, "seed 22")
         #expect(change.moved <= 1.15, "seed 22")
     }
 }
@@ -70,7 +70,7 @@ private struct Change {
     /// The fraction of the peer's slots whose first replica becomes the owner when the peer leaves.
     var promoted = 0.0
     /// The fraction of the peer's slots whose first replica remains a replica or the owner when the peer leaves.
-    var copyKept = 0.0
+    var replicaRetained = 0.0
     /// The fraction of the peer's slots whose previous owner remains a replica when the peer joins.
     var keptByPreviousOwner = 0.0
 
@@ -88,12 +88,12 @@ private struct Change {
             guard before[0] == index else { continue }
             owned += 1
             if after[0] == before[1] { promoted += 1 }
-            if after.contains(before[1]) { copyKept += 1 }
+            if after.contains(before[1]) { replicaRetained += 1 }
             if before.contains(after[0]) { keptByPreviousOwner += 1 }
         }
         moved *= Double(members.count) / Double(Slot.count)
         promoted /= owned
-        copyKept /= owned
+        replicaRetained /= owned
         keptByPreviousOwner /= owned
     }
 }

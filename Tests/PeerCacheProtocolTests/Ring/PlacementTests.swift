@@ -121,7 +121,7 @@ import PeerCacheTestTraits
             for index in members.indices { members[index].weight = weights[index] }
             let placement = try Placement.build(members: members, digest: 1, ranks: 3)
             #expect(placement.ranks == min(3, weights.count { $0 > 0 }))
-            for (member, slotCount) in zip(placement.members, placement.slotsHeld(copies: 7)) where member.weight <= 0 {
+            for (member, slotCount) in zip(placement.members, placement.replicaSlotCounts(copies: 7)) where member.weight <= 0 {
                 #expect(slotCount == 0)
             }
         }
@@ -142,7 +142,7 @@ import PeerCacheTestTraits
             }
             if placement.isReplica(0, of: slot, copies: 2) { slotsOfFirst += 1 }
         }
-        #expect(slotsOfFirst == placement.slotsHeld(copies: 2)[0])
+        #expect(slotsOfFirst == placement.replicaSlotCounts(copies: 2)[0])
         #expect(placement.members.indices.allSatisfy { placement.index(of: placement.members[$0].id) == $0 })
         #expect(placement.index(of: .none) == nil)
         let slot = Slot(hash: 0)
@@ -170,7 +170,7 @@ import PeerCacheTestTraits
 
 extension Placement {
     /// Slots per member among the first `copies` peers, in the order of ``members``.
-    fileprivate func slotsHeld(copies: Int) -> [Int] {
+    fileprivate func replicaSlotCounts(copies: Int) -> [Int] {
         (0..<copies).reduce(into: Array(repeating: 0, count: members.count)) { total, rank in
             for (index, count) in slotCounts(rank: rank).enumerated() { total[index] += count }
         }

@@ -26,14 +26,14 @@ import PeerCacheTestTraits
     private struct Item: Equatable {
         var index: Int
         var value: [UInt8]?
-        var life: WireItem.NearCacheMetadata?
+        var metadata: WireItem.NearCacheMetadata?
     }
 
     private func block(_ items: [Item]) -> [UInt8] {
         var bytes: [UInt8] = []
         for item in items {
             if let value = item.value {
-                value.withUnsafeBytes { WireItems.append(item.index, $0, item.life, to: &bytes) }
+                value.withUnsafeBytes { WireItems.append(item.index, $0, item.metadata, to: &bytes) }
             } else {
                 WireItems.append(absent: item.index, to: &bytes)
             }
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
 
     private func items(_ bytes: [UInt8]) -> [Item] {
         bytes.withUnsafeBytes { raw in
-            WireItems(raw).map { item in Item(index: item.index, value: item.value.map { Array(bytes[$0]) }, life: item.metadata) }
+            WireItems(raw).map { item in Item(index: item.index, value: item.value.map { Array(bytes[$0]) }, metadata: item.metadata) }
         }
     }
 
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
         if random.next() % 2 == 0 { return Item(index: index, value: value) }
         let stamp = Stamp(clock: random.next(), origin: UInt32(truncatingIfNeeded: random.next()))
         return Item(
-            index: index, value: value, life: .init(stamp: stamp, ttlMilliseconds: random.next() % 2 == 0 ? nil : random.next() >> 1))
+            index: index, value: value, metadata: .init(stamp: stamp, ttlMilliseconds: random.next() % 2 == 0 ? nil : random.next() >> 1))
     }
 
     @Test func keysRoundTripInOrder() {
@@ -85,7 +85,7 @@ import PeerCacheTestTraits
     @Test func decodingStopsAtFirstUnreadableItem() {
         let items = [
             Item(index: 7), Item(index: 1, value: [1, 2, 3]),
-            Item(index: 1023, value: [], life: .init(stamp: Stamp(clock: .max, origin: .max), ttlMilliseconds: 0)),
+            Item(index: 1023, value: [], metadata: .init(stamp: Stamp(clock: .max, origin: .max), ttlMilliseconds: 0)),
         ]
         let bytes = block(items)
         #expect(bytes.count == 8 + 11 + 28)

@@ -34,7 +34,7 @@ final class MemoryStore: KeyStore {
         (self.isOwner, self.supportsLocks, self.isStrict) = (isOwner, supportsLocks, isStrict)
     }
 
-    private func held(_ value: ByteBuffer, _ ttl: Duration?) -> StoredValue {
+    private func makeStoredValue(_ value: ByteBuffer, _ ttl: Duration?) -> StoredValue {
         StoredValue(value: value, ttl: ttl, stamp: Stamp(clock: writes.wrappingAdd(1, ordering: .relaxed).newValue, origin: 0))
     }
 
@@ -56,7 +56,7 @@ final class MemoryStore: KeyStore {
 
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws {
         if key == Self.broken { throw Failure() }
-        values.withLock { $0[key] = held(value, ttl) }
+        values.withLock { $0[key] = makeStoredValue(value, ttl) }
     }
 
     func setMany(_ values: [(key: [UInt8], value: ByteBuffer)]) async throws {
@@ -92,9 +92,9 @@ final class MemoryStore: KeyStore {
             switch change {
             case .keep: break
             case .remove: values[key] = nil
-            case .store(let value, let ttl): values[key] = held(value, ttl)
-            case .persist(let value): values[key] = held(value, nil)
-            case .replace(let value): values[key] = held(value, values[key]?.ttl)
+            case .store(let value, let ttl): values[key] = makeStoredValue(value, ttl)
+            case .persist(let value): values[key] = makeStoredValue(value, nil)
+            case .replace(let value): values[key] = makeStoredValue(value, values[key]?.ttl)
             }
             return result
         }
@@ -137,7 +137,7 @@ final class MemoryStore: KeyStore {
         let mayHaveExpiredEarly = false
 
         subscript(key: [UInt8]) -> LockedEntry {
-            LockedEntry(held: values[key], valueBytesMax: store.valueBytesMax.load(ordering: .relaxed))
+            LockedEntry(stored: values[key], valueBytesMax: store.valueBytesMax.load(ordering: .relaxed))
         }
         /// Simulates a lost lock for every key that starts with `lost`.
         func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
@@ -176,7 +176,7 @@ final class MemoryStore: KeyStore {
 
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard isOwner else { return false }
-        values.withLock { $0[key] = held(value, ttl) }
+        values.withLock { $0[key] = makeStoredValue(value, ttl) }
         return true
     }
 

@@ -142,7 +142,7 @@ final class TestPolicy {
         return victim
     }
 
-    func isHeld(_ handle: UInt32) -> Bool { entries.queue(handle) != 0 }
+    func isResident(_ handle: UInt32) -> Bool { entries.queue(handle) != 0 }
 
     func resizeIfDue() { if policy.isResizeDue { policy.resize(memory) } }
 

@@ -42,23 +42,23 @@ import PeerCacheTestTraits
     @Test func scanDoesNotFlushMainQueue() {
         let (cache, handles) = full(1000, uses: 2)
         for number in 0..<9000 { _ = replace(1000 + number, in: cache) }
-        let resident = handles.filter { cache.isHeld($0) }
+        let resident = handles.filter { cache.isResident($0) }
         #expect(resident.count > 800, "\(resident.count) of 1000")
         let hot = resident.prefix(500)
         for number in 0..<100_000 {
             if number % 1000 == 0 { for handle in hot { cache.hit(handle) } }
             _ = replace(20_000 + number, in: cache)
         }
-        #expect(hot.allSatisfy { cache.isHeld($0) })
+        #expect(hot.allSatisfy { cache.isResident($0) })
     }
 
     @Test func explicitWritesBypassAdmissionFilter() {
         let (cache, handles) = full(500, uses: 3)
         for number in 0..<50 { _ = replace(1000 + number, in: cache) }
-        #expect(handles.count { cache.isHeld($0) } >= 500 - 40)
+        #expect(handles.count { cache.isResident($0) } >= 500 - 40)
         // Explicit writes of equally new keys enter the main queue, where their flag is cleared.
         let writes = (0..<200).map { replace(2000 + $0, explicit: true, in: cache).handle }
-        #expect(writes.allSatisfy { cache.isHeld($0) })
+        #expect(writes.allSatisfy { cache.isResident($0) })
         #expect(cache.entries.queue(writes[0]) == 2 && cache.entries.state(writes[0]) & PolicyState.admitted == 0)
     }
 
@@ -78,7 +78,7 @@ import PeerCacheTestTraits
         for round in 0..<4 {
             popular = replace(1000, in: cache).handle
             for number in 0..<60 { _ = replace(2000 + round * 60 + number, in: cache) }
-            if cache.isHeld(popular) { break }
+            if cache.isResident(popular) { break }
         }
         #expect(cache.entries.queue(popular) == 2)
     }
@@ -95,7 +95,7 @@ import PeerCacheTestTraits
         let cache = TestPolicy(.tinyLFU)
         for number in 0..<300 { cache.insert(key: number) }
         let fills = (0..<270).map { replace(1000 + $0, in: cache).handle }
-        #expect(fills.allSatisfy { cache.isHeld($0) })
+        #expect(fills.allSatisfy { cache.isResident($0) })
     }
 
     /// Finding a victim must take bounded time, even if every entry was used recently.

@@ -138,7 +138,7 @@ import PeerCacheTestTraits
             try await eventually("the peer listens") { peer.address != nil }
             try await settings.waitUntilLoaded()
             #expect(settings.value.version == 1)
-            #expect(!peer.cluster.life.isRunning, "the peer is still searching for its cluster")
+            #expect(!peer.cluster.lifecycle.isRunning, "the peer is still searching for its cluster")
         }
     }
 

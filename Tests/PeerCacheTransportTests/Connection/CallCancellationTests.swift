@@ -19,7 +19,7 @@ import PeerCacheTestTraits
     }
 
     /// Runs `body` with a connection to a peer that never responds.
-    private func withSilentPeer(_ body: (PeerConnection, RawPeer) async throws -> Void) async throws {
+    private func withUnresponsivePeer(_ body: (PeerConnection, RawPeer) async throws -> Void) async throws {
         try await TransportBench.run { bench in
             let introduction = try bench.introduction(of: id), port = bench.port
             let peer = try await RawPeer.blocking {
@@ -33,7 +33,7 @@ import PeerCacheTestTraits
     }
 
     @Test func cancellingWaitingCallsFailsThem() async throws {
-        try await withSilentPeer { connection, _ in
+        try await withUnresponsivePeer { connection, _ in
             try await withThrowingTaskGroup(of: Bool.self) { group in
                 for _ in 0..<50 { group.addTask { await call(connection).error == .cancelled } }
                 #expect(try await eventually { connection.requestsInFlight == 50 })
@@ -46,7 +46,7 @@ import PeerCacheTestTraits
 
     /// The cancellation can arrive before the call is registered, between registering and suspending, or afterwards.
     @Test func cancellationRacingWithStartFailsCall() async throws {
-        try await withSilentPeer { connection, _ in
+        try await withUnresponsivePeer { connection, _ in
             for round in 0..<500 {
                 let task = Task { await call(connection).error }
                 if round % 2 == 0 { await Task.yield() }
@@ -59,7 +59,7 @@ import PeerCacheTestTraits
 
     /// A replicated write must be sent even though its caller no longer waits for the response. Other requests are not sent.
     @Test(arguments: [true, false]) func cancelledTaskSendsOnlyWithMustSend(mustSend: Bool) async throws {
-        try await withSilentPeer { connection, peer in
+        try await withUnresponsivePeer { connection, peer in
             let task = Task {
                 while !Task.isCancelled { await Task.yield() }
                 return await call(connection, mustSend: mustSend).error

@@ -160,7 +160,7 @@ import PeerCacheTestTraits
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             for id in [1, 2] as [UInt64] {
                 let value = ByteBuffer(repeating: 1, count: 3 * WireLimits.chunkBytes)
-                connection.reserve(for: value.readableBytes, answering: id, isRetainedByQueue: false) {
+                connection.reserve(for: value.readableBytes, request: id, isRetainedByQueue: false) {
                     var response = WireResponse(id: id, status: .ok)
                     response.chunkedBytes = UInt64(value.readableBytes)
                     connection.respond(response, large: value)

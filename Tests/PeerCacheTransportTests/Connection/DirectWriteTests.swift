@@ -12,7 +12,7 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct DirectWriteTests {
     /// Sends a `set` with a value of the given size, and makes the peer respond without reading it.
     private func call(_ connection: PeerConnection, bytes: Int, answeredBy peer: UncheckedBox<RawPeer>, number: UInt8 = 0) async throws {
-        let answer = Recorder<PeerConnection.Answer>(), value = [UInt8](repeating: number, count: bytes)
+        let answer = Recorder<PeerConnection.CallResult>(), value = [UInt8](repeating: number, count: bytes)
         var sent: UInt64 = 0
         connection.call(nowNanoseconds: ClusterClock.monotonicNanoseconds, deadlineNanoseconds: .max, completion: { answer.append($0) }) {
             id, frames in

@@ -8,9 +8,11 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct HandshakeAdmissionTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF1, low: UInt64(number)) }
 
-    private func silent(_ bench: TransportBench, _ count: Int, from hosts: ClosedRange<UInt8> = 1...1) async throws -> UncheckedBox<
-        [RawPeer]
-    > {
+    private func openIdleConnections(_ bench: TransportBench, _ count: Int, from hosts: ClosedRange<UInt8> = 1...1) async throws
+        -> UncheckedBox<
+            [RawPeer]
+        >
+    {
         let port = bench.port
         return try await RawPeer.blocking {
             UncheckedBox(try hosts.flatMap { host in try (0..<count).map { _ in try RawPeer(port: port, from: host) } })
@@ -31,7 +33,7 @@ import PeerCacheTestTraits
     /// One address may have 32 pending handshakes. Each further one closes the oldest, so a member at the same address can still connect.
     @Test func perAddressLimitClosesOldestHandshake() async throws {
         try await TransportBench.run { bench in
-            let idle = try await silent(bench, 35)
+            let idle = try await openIdleConnections(bench, 35)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 3 })
             let member = try await member(bench, id(1))
             #expect(bench.transport.counts.handshakesRefused == 4)
@@ -54,7 +56,7 @@ import PeerCacheTestTraits
     @Test func closedConnectionsDoNotCountAsPending() async throws {
         try await TransportBench.run { bench in
             for number in 1...40 {
-                _ = try await silent(bench, 1)
+                _ = try await openIdleConnections(bench, 1)
                 withExtendedLifetime(try await member(bench, id(number))) {}
             }
             #expect(bench.transport.counts.handshakesRefused == 0)
@@ -82,7 +84,7 @@ import PeerCacheTestTraits
     #if os(Linux)  // Other systems have only one loopback address.
     @Test func globalLimitClosesOldestHandshake() async throws {
         try await TransportBench.run { bench in
-            let idle = try await silent(bench, 8, from: 2...10)
+            let idle = try await openIdleConnections(bench, 8, from: 2...10)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 8 })
             let member = try await member(bench, id(1))
             #expect(bench.transport.counts.handshakesRefused == 9)

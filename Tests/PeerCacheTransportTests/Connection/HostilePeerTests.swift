@@ -171,7 +171,7 @@ import PeerCacheTestTraits
             let ping = GossipMessage.ping(sequence: 1, placement: 1, updates: [])
             _ = peer.value.write(SampleFrame.bytes(of: [.gossip(ping), .request(OwnedRequest(kind: .readClock))]))
             #expect(try await eventually { bench.handler.requests == 1 && connection.gossipQueued == 0 })
-            #expect(connection.gossipQueuedMost <= PeerConnection.gossipQueuedMax)
+            #expect(connection.gossipQueuedPeak <= PeerConnection.gossipQueuedMax)
         }
     }
 }

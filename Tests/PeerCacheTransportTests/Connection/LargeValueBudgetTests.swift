@@ -85,7 +85,7 @@ import PeerCacheTestTraits
             let (peer, connection) = try await bench.peer(id)
             let started = Recorder<UInt64>()
             for id in 1...4 as ClosedRange<UInt64> {
-                connection.reserve(for: Self.megabyte, answering: id, isRetainedByQueue: false) { started.append(id) }
+                connection.reserve(for: Self.megabyte, request: id, isRetainedByQueue: false) { started.append(id) }
             }
             #expect(started.all == [1, 2])
             // The peer cancels the third request. Once its next request has been handled, so has the cancellation.

@@ -70,7 +70,7 @@ private final class Bench<Waiter> {
         _ = table.insert("unlimited", sentNanoseconds: 100, deadlineNanoseconds: .max)
         let needsProbe = table.needsProbe(lastReceived: 0, now: 200)
         let withoutProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min)
-        let withProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min, silence: .init(heard: 0, probed: 110))
+        let withProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min, silence: .init(lastReceived: 0, probedAt: 110))
         let stillNeedsProbe = table.needsProbe(lastReceived: 0, now: 200)
         #expect(needsProbe && !stillNeedsProbe)
         #expect(withoutProbe.isEmpty && withProbe.map(\.waiter) == ["limited"])

@@ -5,8 +5,8 @@ import PeerCacheTestTraits
 @Suite(.realTime) struct SilenceLimitTests {
     private let limit = SilenceLimit(40, from: 100)
 
-    private func expiry(heard: Int64, probed: Int64) -> Int64? {
-        (100...1_000).first { limit.isExceeded(by: .init(heard: heard, probed: probed), now: $0) }
+    private func expiry(receivedAt: Int64, probed: Int64) -> Int64? {
+        (100...1_000).first { limit.isExceeded(by: .init(lastReceived: receivedAt, probedAt: probed), now: $0) }
     }
 
     @Test func probeIsDueAfterAQuarterOfTheLimit() {
@@ -15,9 +15,9 @@ import PeerCacheTestTraits
     }
 
     @Test func limitCountsFromTheStartOrTheLastSignOfLife() {
-        #expect(expiry(heard: 0, probed: 110) == 140)
-        #expect(expiry(heard: 130, probed: 140) == 170)
+        #expect(expiry(receivedAt: 0, probed: 110) == 140)
+        #expect(expiry(receivedAt: 130, probed: 140) == 170)
     }
 
-    @Test func lateProbeStillGetsHalfOfTheLimit() { #expect(expiry(heard: 0, probed: 500) == 520) }
+    @Test func lateProbeStillGetsHalfOfTheLimit() { #expect(expiry(receivedAt: 0, probed: 500) == 520) }
 }

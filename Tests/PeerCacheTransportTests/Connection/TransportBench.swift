@@ -15,7 +15,7 @@ final class TransportBench: Sendable {
     let settings = SettingsFingerprint(hashKey: 7)
     let address: PeerAddress
     var port: UInt16 { address.port }
-    private let heard: Recorder<MembershipEvent>
+    private let recordedEvents: Recorder<MembershipEvent>
     private let reported: Recorder<GossipMachine.ConnectionOutcome>
     private let running: Task<Void, Never>
 
@@ -35,7 +35,7 @@ final class TransportBench: Sendable {
         configure(&configuration)
         let heard = Recorder<MembershipEvent>(), reported = Recorder<GossipMachine.ConnectionOutcome>()
         self.reported = reported
-        self.heard = heard
+        self.recordedEvents = heard
         let transport = PeerTransport(
             configuration, clock: clock, directory: ConnectionDirectory(), requestHandler: handler,
             onEvent: { event, _ in
@@ -49,7 +49,7 @@ final class TransportBench: Sendable {
     }
 
     /// The membership events emitted so far.
-    var events: [MembershipEvent] { heard.all }
+    var events: [MembershipEvent] { recordedEvents.all }
 
     /// The outcomes of dials and connections reported so far, except for successful handshakes.
     var evidence: [GossipMachine.ConnectionOutcome] { reported.all.filter { if case .established = $0 { false } else { true } } }

@@ -11,9 +11,9 @@ import PeerCacheTestTraits
     private let id = PeerID(high: 0xF0, low: 3)
 
     private func call(
-        _ connection: PeerConnection, leavesSilent: Bool = true, silenceLimit: Int64? = nil
+        _ connection: PeerConnection, failsFast: Bool = true, silenceLimit: Int64? = nil
     ) async -> Result<ResponseStatus, PeerCallError> {
-        await connection.call(deadlineNanoseconds: .max, failsFastIfUnresponsive: leavesSilent, silenceLimit: silenceLimit) { id, frames in
+        await connection.call(deadlineNanoseconds: .max, failsFastIfUnresponsive: failsFast, silenceLimit: silenceLimit) { id, frames in
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             frames.append(request)

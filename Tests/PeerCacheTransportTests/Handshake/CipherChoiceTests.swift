@@ -4,12 +4,12 @@ import PeerCacheTestTraits
 
 /// Checks that peers with a shared secret either encrypt their frames or do not connect (Handshake.md, "Frames").
 @Suite(.realTime) struct CipherChoiceTests {
-    private static let today = FrameCiphers.aes256GCM, later: FrameCiphers = [.aes256GCM, Fixture.later], muchLater = Fixture.later
+    private static let current = FrameCiphers.aes256GCM, later: FrameCiphers = [.aes256GCM, Fixture.later], laterOnly = Fixture.later
 
     @Test(
         arguments: [
-            (today, today, true), (today, later, true), (later, today, true),
-            ([], today, false), (today, [], false), ([], [], false), (today, muchLater, false), (muchLater, today, false),
+            (current, current, true), (current, later, true), (later, current, true),
+            ([], current, false), (current, [], false), ([], [], false), (current, laterOnly, false), (laterOnly, current, false),
         ] as [(FrameCiphers, FrameCiphers, Bool)])
     func listenerRejectsHelloWithoutCommonCipher(dialer: FrameCiphers, listener: FrameCiphers, isEncrypted: Bool) {
         let exchange = Exchange(

@@ -128,11 +128,11 @@ extension [UInt8] {
 
 /// An entropy source that counts its calls, which shows whether an X25519 key was generated.
 final class EntropyCounter: Sendable {
-    private let asked = Atomic<Int>(0)
-    var count: Int { asked.load(ordering: .relaxed) }
+    private let requests = Atomic<Int>(0)
+    var count: Int { requests.load(ordering: .relaxed) }
     var source: HandshakeEntropy.Source {
         { withKey in
-            self.asked.add(1, ordering: .relaxed)
+            self.requests.add(1, ordering: .relaxed)
             return Fixture.entropy(seed: 9)(withKey)
         }
     }

@@ -29,9 +29,9 @@ import PeerCacheTestTraits
             }
             let peers = benches
             func isAlone(_ bench: TransportBench) -> Bool {
-                bench.transport.solitude == nil && bench.transport.view?.members.count == 1
+                bench.transport.bootstrapStatus == nil && bench.transport.view?.members.count == 1
             }
-            #expect(try await eventually { peers.allSatisfy { $0.transport.solitude == .unlisted } })
+            #expect(try await eventually { peers.allSatisfy { $0.transport.bootstrapStatus == .unlisted } })
             // Simulate a cached response from when only the first peer was listed.
             listed.withLock { $0 = [peers[0].address] }
             var islands = 0
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
             }
         }
         port.withLock { $0 = bench.port }
-        #expect(try await eventually { bench.transport.solitude == nil })
+        #expect(try await eventually { bench.transport.bootstrapStatus == nil })
         await bench.stop()
     }
 }

@@ -8,14 +8,14 @@ import PeerCacheTestTraits
 
 /// Tests SRV lookups against a name server in this process.
 @Suite(.realTime) struct ServiceRecordTests {
-    private func asking<Result>(
+    private func withNameServer<Result>(
         _ targets: [(port: UInt16, name: String)], code: UInt8 = 0, _ body: (UInt16) async throws -> Result
     ) async throws -> Result {
         try await NameServer.run(answering: { (targets, code) }, body)
     }
 
     @Test func everyTargetIsFoundWithItsPort() async throws {
-        let found = try await asking([(7600, "localhost"), (7601, "localhost"), (7600, "localhost"), (9, "no-such-host.invalid")]) {
+        let found = try await withNameServer([(7600, "localhost"), (7601, "localhost"), (7600, "localhost"), (9, "no-such-host.invalid")]) {
             try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0, within: .seconds(60))
         }
         #expect(Set(found).isSuperset(of: [PeerAddress(host: "127.0.0.1", port: 7600), PeerAddress(host: "127.0.0.1", port: 7601)]))
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         defer { finished.signal() }
         let targets = [(port: UInt16(1), name: "slow")] + (2...20).map { (port: UInt16($0), name: "quick") }
         let error = await #expect(throws: AddressResolutionError.self) {
-            try await asking(targets) {
+            try await withNameServer(targets) {
                 try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0, within: .seconds(3)) { host, port in
                     if host == "slow" { _ = finished.wait(timeout: .now() + 30) }
                     return [PeerAddress(host: "127.0.0.1", port: port)]
@@ -64,18 +64,18 @@ import PeerCacheTestTraits
 
     @Test func resolutionErrorsReportTheirReason() async throws {
         let error = await #expect(throws: AddressResolutionError.self) {
-            try await asking([], code: 3) { try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0) }
+            try await withNameServer([], code: 3) { try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0) }
         }
         #expect(error?.isNameUnknown == true)
         #expect(error?.description == "cannot resolve \"_cache._tcp.example.org.\": no such name")
         let unresolved = await #expect(throws: AddressResolutionError.self) {
-            try await asking([(1, "no-such-host.invalid")]) {
+            try await withNameServer([(1, "no-such-host.invalid")]) {
                 try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0)
             }
         }
         #expect(unresolved?.host == "no-such-host.invalid")
         let refused = await #expect(throws: AddressResolutionError.self) {
-            try await asking([], code: 5) { try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0) }
+            try await withNameServer([], code: 5) { try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0) }
         }
         #expect(refused?.isNameUnknown == false)
     }

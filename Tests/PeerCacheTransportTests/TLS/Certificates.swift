@@ -8,7 +8,7 @@ final class Certificates {
     static let isPossible = FileManager.default.isExecutableFile(atPath: program)
     private static let program = "/usr/bin/openssl"
     /// Serializes the processes. If two start at once, one can inherit the descriptor with which Foundation detects the other's exit.
-    private static let turn = Lock(())
+    private static let lock = Lock(())
 
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
 
@@ -58,7 +58,7 @@ final class Certificates {
     }
 
     private func openssl(_ arguments: [String]) throws {
-        let status = try Self.turn.withLock { _ in
+        let status = try Self.lock.withLock { _ in
             let process = Process()
             process.executableURL = URL(fileURLWithPath: Self.program)
             process.arguments = arguments

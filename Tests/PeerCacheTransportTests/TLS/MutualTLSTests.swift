@@ -88,9 +88,9 @@ import PeerCacheTestTraits
 
     // MARK: Rejected peers
 
-    enum Stranger: CaseIterable, Sendable { case wrongName, wrongRoot, expired, withoutTLS, withSecret }
+    enum ForeignPeerKind: CaseIterable, Sendable { case wrongName, wrongRoot, expired, withoutTLS, withSecret }
 
-    private func configuration(of kind: Stranger) throws -> @Sendable (inout TransportConfiguration) -> Void {
+    private func configuration(of kind: ForeignPeerKind) throws -> @Sendable (inout TransportConfiguration) -> Void {
         let tls: MutualTLS
         switch kind {
         case .wrongName: tls = try self.tls(certificates.make("stranger", name: "web.internal"))
@@ -102,7 +102,9 @@ import PeerCacheTestTraits
         return { $0.tls = tls }
     }
 
-    @Test(arguments: Stranger.allCases, [true, false]) func foreignPeersGetRejectionReason(kind: Stranger, dials: Bool) async throws {
+    @Test(arguments: ForeignPeerKind.allCases, [true, false]) func foreignPeersGetRejectionReason(kind: ForeignPeerKind, dials: Bool)
+        async throws
+    {
         let local = try tls(certificates.make("ours")), remote = try configuration(of: kind)
         let reason: ForeignReason = kind == .withoutTLS || kind == .withSecret ? .encryption : .certificate
         try await connect({ if dials { remote(&$0) } else { $0.tls = local } }, to: { if dials { $0.tls = local } else { remote(&$0) } }) {

@@ -62,10 +62,10 @@ package struct ScriptedQuorum {
     package mutating func addPeer() throws -> Int { try quorum.addPeer() }
 
     /// Delivers messages and advances time so that `peers` can establish who votes.
-    /// - Parameter mute: Peers that respond to seals, but whose own seals are not delivered.
-    package mutating func settle(_ peers: [Int], mute: [Int] = []) {
+    /// - Parameter droppingSealsFrom: Peers that respond to seals, but whose own seals are not delivered.
+    package mutating func settle(_ peers: [Int], droppingSealsFrom: [Int] = []) {
         for _ in 0..<20 {
-            run { $0.operation == nil && $0.isAmong(peers) && !($0.kind == .seal && mute.contains($0.from)) }
+            run { $0.operation == nil && $0.isAmong(peers) && !($0.kind == .seal && droppingSealsFrom.contains($0.from)) }
             advance(50, peers)
         }
     }

@@ -65,7 +65,7 @@ extension SimulatedCluster {
     private func close(_ id: ConnectionID, _ goodbye: Goodbye, by peer: SimulatedPeer) {
         if let stream = peer.dials.removeValue(forKey: id) { return network.abort(stream, end: 0) }
         guard let (stream, end) = peer.connections[id] else { return }
-        peer.forget(id, of: peers[stream.ends[1 - end].process].id)
+        peer.removeConnection(id, of: peers[stream.ends[1 - end].process].id)
         network.send(.end(goodbye), bytes: 8, on: stream, from: end)
         stream.ends[end].stage = .closed
     }

@@ -25,7 +25,7 @@ extension SimulatedCluster {
             if abs(milliseconds) > 5_000 { disturb(seat, for: .max / 4) }
             return true
         case .start(let seat): return start(seat: seat) != nil
-        case .startUnknownPeer(let seat): return start(seat: seat, isStranger: true) != nil
+        case .startUnknownPeer(let seat): return start(seat: seat, isForeign: true) != nil
         case .restart(let seat, let pause):
             guard crash(seat: seat) else { return false }
             after(pause) { $0.start(seat: seat) }

@@ -9,7 +9,7 @@ extension SimulatedCluster {
         switch event {
         case .joined(let record):
             counts.joined += 1
-            if let subject = numbers[record.id], peers[subject].isStranger != peer.isStranger {
+            if let subject = numbers[record.id], peers[subject].isForeign != peer.isForeign {
                 recordViolation("peer \(peer.number) accepted peer \(subject) of another cluster as a member")
             }
         case .suspected: counts.suspected += 1

@@ -133,7 +133,7 @@ extension SimulatedCluster {
             if stream.ends[end].stage == .established { take(frame, stream, end, at: peer) }
         case .evidence(let connection, let evidence):
             if let (stream, end) = peer.connections[connection] {
-                peer.forget(connection, of: peers[stream.ends[1 - end].process].id)
+                peer.removeConnection(connection, of: peers[stream.ends[1 - end].process].id)
                 stream.ends[end].stage = .closed
             }
             mix(.evidence, evidence.code, connection, peer)
@@ -182,7 +182,7 @@ extension SimulatedCluster {
             if end == 0, peer.dials.removeValue(forKey: connection) != nil {
                 input(.connection(connection, .refused), to: peer)
             } else if peer.connections[connection]?.stream === stream {
-                peer.forget(connection, of: peers[stream.ends[1 - end].process].id)
+                peer.removeConnection(connection, of: peers[stream.ends[1 - end].process].id)
                 mix(.evidence, goodbye.map { UInt64($0.rawValue) + 32 } ?? 48, connection, peer)
                 input(.connection(connection, .closedByPeer(goodbye)), to: peer)
             }
@@ -190,7 +190,7 @@ extension SimulatedCluster {
     }
 
     private func answer(to dialer: SimulatedPeer, by peer: SimulatedPeer) -> HandshakeAnswer {
-        if dialer.isStranger != peer.isStranger { return .foreign(.cluster) }
+        if dialer.isForeign != peer.isForeign { return .foreign(.cluster) }
         if dialer === peer { return .foreign(.isSelf) }
         let remoteTime = HybridLogicalClock.milliseconds(of: dialer.clock.reading(wallMilliseconds: wallMilliseconds(dialer.seat)))
         let localTime = HybridLogicalClock.milliseconds(of: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))

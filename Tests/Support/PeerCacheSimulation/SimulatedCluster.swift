@@ -117,7 +117,7 @@ package final class SimulatedCluster {
     ///   - original: A process whose identity the new one copies, as on a cloned machine.
     ///   - advertised: The address to advertise. The default is the seat's address.
     @discardableResult package func start(
-        seat: Int, isStranger: Bool = false, name: String? = nil, cloneOf original: Int? = nil, advertised: PeerAddress? = nil
+        seat: Int, isForeign: Bool = false, name: String? = nil, cloneOf original: Int? = nil, advertised: PeerAddress? = nil
     ) -> Int? {
         prepare(seat)
         guard network.hosts[seat].process < 0 else { return nil }
@@ -133,7 +133,7 @@ package final class SimulatedCluster {
         do {
             let machine = try GossipMachine(scenario.configuration, me: record, seed: random.next())
             let peer = SimulatedPeer(
-                number: number, seat: seat, record: record, machine: machine, isStranger: isStranger)
+                number: number, seat: seat, record: record, machine: machine, isForeign: isForeign)
             peers.append(peer)
             if original == nil { numbers[id] = number } else { cloned.insert(id) }
             network.hosts[seat].process = number
@@ -159,7 +159,7 @@ package final class SimulatedCluster {
     // MARK: Inspection
 
     /// The numbers of the running processes, except those that are leaving or belong to another cluster.
-    package var present: [Int] { peers.indices.filter { peers[$0].isUp && !peers[$0].hasLeft && !peers[$0].isStranger } }
+    package var present: [Int] { peers.indices.filter { peers[$0].isUp && !peers[$0].hasLeft && !peers[$0].isForeign } }
 
     package func view(_ number: Int) -> MembershipView { peers[number].machine.snapshot() }
     package func id(_ number: Int) -> PeerID { peers[number].id }
@@ -184,7 +184,7 @@ package final class SimulatedCluster {
     }
 
     /// Returns how many processes consider process `number` a present member.
-    package func holders(of number: Int) -> Int {
+    package func viewCount(of number: Int) -> Int {
         present.count { view($0).member(peers[number].id)?.status.isPresent == true }
     }
 

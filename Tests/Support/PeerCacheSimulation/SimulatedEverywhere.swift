@@ -11,7 +11,7 @@ package struct SimulatedEverywhere {
     /// Deliberate implementation bugs that the checks must detect.
     package enum Mutant: Sendable {
         /// An instance sends its value to any requester, even one that is not a known member.
-        case answersStrangers
+        case answersNonMembers
         /// An instance confirms a value to a requester that has a different member list.
         case confirmsToAll
     }
@@ -22,7 +22,7 @@ package struct SimulatedEverywhere {
         /// The data source version of the value that readers currently see.
         var version = 0
         /// The value that this instance sends to others.
-        var held = Value(version: 0, schema: 0)
+        var sharedValue = Value(version: 0, schema: 0)
         /// Represents the fields of the value's type. For every fourth seed, instances have different schemas, as during a deploy.
         var schema = 0
         /// An increasing state number for each member, which is even if the member is present and odd if it is gone.
@@ -35,7 +35,7 @@ package struct SimulatedEverywhere {
         /// Whether the instance runs an older library version that does not support `Everywhere` values.
         var isOld = false
         /// Whether the instance was partitioned and the member tables have not converged since.
-        var isApart = false
+        var wasPartitioned = false
         var clock = HybridLogicalClock()
         var clockError: Int64
     }
@@ -52,7 +52,7 @@ package struct SimulatedEverywhere {
     private struct Reload {
         var peer: Int, number: UInt64, version: Int
     }
-    private enum Reply { case value(Stamp, Value), same(agrees: Bool), stranger, unaware, none }
+    private enum Reply { case value(Stamp, Value), same(agrees: Bool), unknownMember, unaware, none }
     private enum Event {
         case step(Int), gossip(Int), table(to: Int, [PeerID: Int])
         case request(UInt64), reply(UInt64, Reply), timeout(UInt64)
@@ -72,7 +72,7 @@ package struct SimulatedEverywhere {
     /// The number of changes to the data source.
     private var version = 0
     /// The start time of each load.
-    private var began = [Stamp.zero: 0 as Int64]  // Never iterated, to keep runs deterministic.
+    private var loadStartTimes = [Stamp.zero: 0 as Int64]  // Never iterated, to keep runs deterministic.
     /// The peer and the number of the most recently finished load.
     private var lastLoad = (peer: -1, number: 0 as UInt64)
     private var isQuiet = false
@@ -133,7 +133,7 @@ package struct SimulatedEverywhere {
             let first = known[random.below(known.count)]
             peers[first].table[id] = 0
             peer.table = peers[first].table
-            peer.isApart = peers[first].isApart
+            peer.wasPartitioned = peers[first].wasPartitioned
         }
         peers.append(peer)
         indexByID[id] = index
@@ -168,7 +168,7 @@ package struct SimulatedEverywhere {
         }
         let alive = peers.filter(\.isAlive)
         if !alive.contains(where: \.isCut), alive.allSatisfy({ $0.table == alive[0].table }) {
-            for index in peers.indices { peers[index].isApart = false }
+            for index in peers.indices { peers[index].wasPartitioned = false }
         }
         queue.push(.gossip(index), at: now + random.duration(40...120) * Self.millisecond)
     }
@@ -209,7 +209,7 @@ package struct SimulatedEverywhere {
             guard alive.count > 2 else { return }
             kill(one)
         case 4 where !alive.contains { peers[$0].isCut }:
-            (peers[one].isCut, peers[one].isApart) = (true, true)
+            (peers[one].isCut, peers[one].wasPartitioned) = (true, true)
             cuts += 1
             queue.push(.heal, at: now + random.duration(500...15_000) * Self.millisecond)
         case 5:
@@ -235,7 +235,7 @@ package struct SimulatedEverywhere {
         kills += 1
         func areEqual() -> Bool {
             Set(
-                peers.filter { $0.isAlive && !$0.isOld && !$0.isCut && !$0.isApart && $0.machine.latestStamp > .zero }.map(
+                peers.filter { $0.isAlive && !$0.isOld && !$0.isCut && !$0.wasPartitioned && $0.machine.latestStamp > .zero }.map(
                     \.machine.latestStamp)
             ).count
                 < 2
@@ -269,7 +269,9 @@ package struct SimulatedEverywhere {
             }
             confirmed += 1
             for peer in peers
-            where peer.isAlive && !peer.isOld && !peer.isApart && !peers[reload.peer].isApart && peer.machine.visibleStamp > .zero {
+            where peer.isAlive && !peer.isOld && !peer.wasPartitioned && !peers[reload.peer].wasPartitioned
+                && peer.machine.visibleStamp > .zero
+            {
                 if peer.version < reload.version { fail("\(peer.version) is read after a reload of \(reload.version)") }
             }
         }
@@ -293,7 +295,7 @@ package struct SimulatedEverywhere {
             case .load(let number):
                 loads += 1
                 let stamp = Stamp(clock: peers[index].clock.tick(wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
-                began[stamp] = now
+                loadStartTimes[stamp] = now
                 let fails = isQuiet || random.below(10) == 0
                 queue.push(.loaded(index, number, stamp, fails ? nil : version), at: now + random.duration(1...300) * Self.millisecond)
             }
@@ -321,7 +323,7 @@ package struct SimulatedEverywhere {
         guard let call = calls[id], peers[call.to].isAlive else { return }
         guard !peers[call.to].isOld else { return send(.reply(id, .unaware), call.to, call.from) }
         follow(call.to)
-        let stamp = peers[call.to].machine.latestStamp, value = Reply.value(stamp, peers[call.to].held)
+        let stamp = peers[call.to].machine.latestStamp, value = Reply.value(stamp, peers[call.to].sharedValue)
         switch peers[call.to].machine.handleComparison(by: peers[call.from].id, call.stamp, digest: call.digest) {
         case .newer: send(.reply(id, value), call.to, call.from)
         case .behind where call.isSecond: send(.reply(id, .none), call.to, call.from)
@@ -329,7 +331,8 @@ package struct SimulatedEverywhere {
             calls[id]?.isSecond = true
             self.call(call.to, call.from, answers: id)
         case .same(let agrees): send(.reply(id, .same(agrees: agrees || mistake == .confirmsToAll)), call.to, call.from)
-        case .unknownMember: send(.reply(id, mistake == .answersStrangers && stamp > call.stamp ? value : .stranger), call.to, call.from)
+        case .unknownMember:
+            send(.reply(id, mistake == .answersNonMembers && stamp > call.stamp ? value : .unknownMember), call.to, call.from)
         }
     }
 
@@ -341,7 +344,7 @@ package struct SimulatedEverywhere {
             take(call.from, stamp, value)
             answer = .noNewerValue
         case .same(let agrees): answer = agrees ? .has(call.stamp) : .disagrees
-        case .stranger: answer = .unknownMember
+        case .unknownMember: answer = .unknownMember
         case .unaware: answer = .notRegistered
         case .none: answer = .none
         }
@@ -353,7 +356,7 @@ package struct SimulatedEverywhere {
     private mutating func take(_ index: Int, _ stamp: Stamp, _ value: Value) {
         let before = peers[index].machine.visibleStamp
         guard peers[index].machine.take(stamp, isComplete: value.schema == peers[index].schema) else { return }
-        peers[index].held = value
+        peers[index].sharedValue = value
         guard peers[index].machine.visibleStamp == stamp else { return }
         if value.schema != peers[index].schema { fail("readers see a value with a different schema") }
         show(index, stamp, value.version, after: before)
@@ -361,7 +364,7 @@ package struct SimulatedEverywhere {
 
     private mutating func show(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
         // The load that started last must win, within the clock skew.
-        if version < peers[index].version, began[before]! - began[stamp]! > 400 * Self.millisecond {
+        if version < peers[index].version, loadStartTimes[before]! - loadStartTimes[stamp]! > 400 * Self.millisecond {
             fail("an instance reverted to an older value")
         }
         peers[index].version = version
@@ -386,7 +389,7 @@ package struct SimulatedEverywhere {
             case (.local, let version?): show(index, stamp, version, after: before)
             default:
                 guard peers[index].machine.fallBackToIncomplete() else { break }
-                show(index, peers[index].machine.latestStamp, peers[index].held.version, after: before)
+                show(index, peers[index].machine.latestStamp, peers[index].sharedValue.version, after: before)
             }
             lastLoad = (index, number)
             step(index)

@@ -47,7 +47,7 @@ extension SimulatedNetwork {
         stream.ends[1 - end].receiver.acknowledgeAt = nil
         if to < 0 || loses(from: from, to: to) { return }
         let receiver = stream.ends[1 - end].receiver
-        push(.packet(packet, stream, to: end, below: receiver.expected, held: receiver.held), at: arrival(stream, end))
+        push(.packet(packet, stream, to: end, below: receiver.expected, sacked: receiver.sacked), at: arrival(stream, end))
     }
 
     /// Sends as many segments as the congestion window allows and updates the retransmission timer.
@@ -90,7 +90,7 @@ extension SimulatedNetwork {
             report(.delivered(payload, stream, end: end))
         case .packet(let packet, let stream, let end, let below, let sacked):
             guard !hosts[stream.ends[end].host].isLost else { return }
-            arrived(packet, stream, end, below: below, held: sacked)
+            arrived(packet, stream, end, below: below, sacked: sacked)
         case .senderTimer(let stream, let end, let at):
             guard stream.ends[end].timerSetFor == at else { return }
             stream.ends[end].timerSetFor = nil
@@ -129,7 +129,7 @@ extension SimulatedNetwork {
         pump(stream, end)
     }
 
-    private func arrived(_ packet: Packet, _ stream: SimulatedStream, _ end: Int, below: Int, held: [Int]) {
+    private func arrived(_ packet: Packet, _ stream: SimulatedStream, _ end: Int, below: Int, sacked: [Int]) {
         switch packet {
         case .syn: return handleSyn(stream)
         case .synAck:
@@ -150,7 +150,7 @@ extension SimulatedNetwork {
             return report(end == 0 && stage != .established ? .refused(stream) : .reset(stream, end: end))
         case .data, .ack: break
         }
-        stream.ends[end].sender.acknowledged(below: below, held: held, time)
+        stream.ends[end].sender.acknowledged(below: below, sacked: sacked, time)
         if case .data(let number, let payload, _) = packet {
             guard isOpen(stream, end) else { return refuseData(stream, end) }
             let (ready, isUrgent) = stream.ends[end].receiver.receive(number, payload)

@@ -54,7 +54,7 @@ final class SimulatedNetwork {
         case reset
     }
     enum QueuedEvent {
-        case packet(Packet, SimulatedStream, to: Int, below: Int, held: [Int])
+        case packet(Packet, SimulatedStream, to: Int, below: Int, sacked: [Int])
         /// A shortcut for an idle stream on a lossless link, which needs no sequence numbers or acknowledgement.
         case direct(StreamPayload, SimulatedStream, to: Int)
         case message([UInt8], SimulatedStream, to: Int)

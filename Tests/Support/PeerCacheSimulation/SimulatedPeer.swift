@@ -15,7 +15,7 @@ final class SimulatedPeer {
     let number: Int
     let seat: Int
     let id: PeerID
-    let isStranger: Bool
+    let isForeign: Bool
     var machine: GossipMachine
     var isUp = true
     var hasLeft = false
@@ -44,18 +44,18 @@ final class SimulatedPeer {
     var inputsNow = 0
     var lastInputAt: Int64 = -1
 
-    init(number: Int, seat: Int, record: MemberRecord, machine: GossipMachine, isStranger: Bool) {
+    init(number: Int, seat: Int, record: MemberRecord, machine: GossipMachine, isForeign: Bool) {
         self.number = number
         self.seat = seat
         id = record.id
         self.machine = machine
-        self.isStranger = isStranger
+        self.isForeign = isForeign
     }
 
     /// The IDs of the established connections in ascending order.
     var openConnections: [ConnectionID] { connections.keys.sorted() }
 
-    func forget(_ connection: ConnectionID, of peer: PeerID?) {
+    func removeConnection(_ connection: ConnectionID, of peer: PeerID?) {
         connections[connection] = nil
         guard let peer else { return }
         byPeer[peer]?.removeAll { $0 == connection }

@@ -6,7 +6,7 @@ extension SimulatedQuorum {
         checkHistories()
         let nonVoting = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.nonVotingCount }
         if nonVoting == 0 || problem != nil { return }
-        statistics.silent += 1
+        statistics.nonVotingRuns += 1
         // Smaller voter lists tolerate fewer crashes.
         let toleratedCrashes = tables.map { table in
             let n = min(scenario.scheme.copies, table.members.count)

@@ -39,7 +39,7 @@ extension SimulatedQuorum {
         case .sealed(let id, let bytes): sealed(to, id, bytes)
         case .pull(let id, let pull): send(to, from, .page(id, pull, page(to, pull)))
         case .page(let id, let pull, let bytes): handleTransferBatch(to, from: from, id, pull, bytes)
-        case .query(let attempt, let wantsValue): ask(to, attempt, wantsValue: wantsValue)
+        case .query(let attempt, let wantsValue): handleQuery(to, attempt, wantsValue: wantsValue)
         case .queryResponse(let attempt, let answer, let value): handleQueryResponse(attempt, answer, value: value)
         case .apply(let attempt, let stamp, let content): apply(to, attempt, stamp, content)
         case .applied(let attempt, let stamp, let result): applied(attempt, stamp, result)

@@ -75,7 +75,7 @@ extension SimulatedQuorum {
     }
 
     /// Erases the voter lists of a released slot. Called after each machine input.
-    mutating func forgetSuccessors(_ index: Int) {
+    mutating func discardSuccessors(_ index: Int) {
         guard scenario.mutant == .forgetsSuccessors, let slot = keys.first?.id.slot, !peers[index].machine.storedSlots.contains(slot) else {
             return
         }

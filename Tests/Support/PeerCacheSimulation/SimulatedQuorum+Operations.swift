@@ -124,15 +124,15 @@ extension SimulatedQuorum {
         case .reading(var read):
             let more = read.queryRemainingVoters()
             operations[id].progress = .reading(read)
-            ask(id, more)
+            query(id, more)
         case .writing(var write):
             let more = write.queryRemainingVoters()
             operations[id].progress = .writing(write)
-            ask(id, more)
+            query(id, more)
         case .leasing(var write, let lease):
             let more = write.queryRemainingVoters()
             operations[id].progress = .leasing(write, lease: lease)
-            ask(id, more)
+            query(id, more)
         case .idle, .loading: break
         }
     }
@@ -158,7 +158,7 @@ extension SimulatedQuorum {
             placement: operation.placement)
     }
 
-    private mutating func ask(_ id: OperationID, _ positions: [Int], value: Bool = false) {
+    private mutating func query(_ id: OperationID, _ positions: [Int], value: Bool = false) {
         let isRead = if case .reading = operations[id].progress { true } else { false }
         for voter in positions {
             let wantsValue = isRead && (value || voter == 0)
@@ -196,8 +196,8 @@ extension SimulatedQuorum {
     /// Performs one step of a read. Returns false if the read has ended or must wait for responses.
     private mutating func performReadStep(_ id: OperationID, _ step: QuorumRead.Step) -> Bool {
         switch step {
-        case .ask(let voters): ask(id, voters)
-        case .askForValue(let voter): ask(id, [voter], value: true)
+        case .query(let voters): query(id, voters)
+        case .fetchValue(let voter): query(id, [voter], value: true)
         case .write(let stamp, let voters):
             statistics.writeBacks += 1
             guard let content = contents[stamp] else {
@@ -245,7 +245,7 @@ extension SimulatedQuorum {
     /// above the lease.
     private mutating func performLeaseStep(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
-        case .ask(let voters): ask(id, voters)
+        case .query(let voters): query(id, voters)
         case .mint(let highest):
             if highest >= lease {
                 begin(lease: mint(operations[id].caller, above: highest), id)
@@ -260,7 +260,7 @@ extension SimulatedQuorum {
         case .noQuorum:
             operations[id].isDiscarded = true
             return false
-        case .write, .done, .forgotten, .wait: return false
+        case .write, .done, .unstorable, .wait: return false
         }
         return true
     }
@@ -289,7 +289,7 @@ extension SimulatedQuorum {
 
     private mutating func performWriteStep(_ id: OperationID, _ step: QuorumWrite.Step) -> Bool {
         switch step {
-        case .ask(let voters): ask(id, voters)
+        case .query(let voters): query(id, voters)
         case .mint(let highest):
             let stamp = mint(operations[id].caller, above: highest)
             guard case .writing(var write) = operations[id].progress else { return false }
@@ -314,7 +314,7 @@ extension SimulatedQuorum {
             if case .load = operations[id].work { return false }
             schedule(.retry(id, attempt: operations[id].attempt), at: now + 8_000_000)
             return false
-        case .forgotten:
+        case .unstorable:
             if case .write = operations[id].work { giveUp(id) }
             return false
         }

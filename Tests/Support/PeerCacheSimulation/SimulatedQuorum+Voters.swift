@@ -8,7 +8,7 @@ extension SimulatedQuorum {
     mutating func step(_ index: Int, _ input: VoterMachine.Input) {
         var effects: [VoterMachine.Effect] = []
         peers[index].machine.handle(input, now: Instant(nanoseconds: now, hlc: reading(index)), into: &effects)
-        forgetSuccessors(index)
+        discardSuccessors(index)
         for effect in effects {
             switch effect {
             case .adopt(let slot): peers[index].store.beginTransfer(slot, [CacheIndex(0)])
@@ -66,7 +66,7 @@ extension SimulatedQuorum {
 
     func context(_ index: Int) -> BatchContext {
         BatchContext(
-            cache: { _ in CacheIndex(0) }, holds: { _, _ in true }, hash: { [secret] in Self.hash($1, secret: secret) },
+            cache: { _ in CacheIndex(0) }, isReplica: { _, _ in true }, hash: { [secret] in Self.hash($1, secret: secret) },
             accepts: { _ in true }, now: tick(index))
     }
 
@@ -107,7 +107,7 @@ extension SimulatedQuorum {
     }
 
     /// Responds with the peer's latest known stamp and optionally the value, or with nil if the peer abstains.
-    mutating func ask(_ index: Int, _ attempt: Attempt, wantsValue: Bool) {
+    mutating func handleQuery(_ index: Int, _ attempt: Attempt, wantsValue: Bool) {
         guard participates(index, attempt) else { return send(index, attempt.caller, .queryResponse(attempt, nil, value: nil)) }
         let (answer, value) = known(index, key: attempt.key, wantsValue: wantsValue)
         check(index, attempt.key)

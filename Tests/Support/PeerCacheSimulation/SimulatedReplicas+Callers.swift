@@ -10,8 +10,8 @@ extension SimulatedReplicas {
         guard let operation = operations[id] else { return }
         let call = callerOperation(for: operation)
         operations[id]?.callerState = call
-        operations[id]?.beganAt = now
-        resumeCaller(id, after: .begins)
+        operations[id]?.startedAt = now
+        resumeCaller(id, after: .started)
     }
 
     private func callerOperation(for operation: Operation) -> CallerOperation {
@@ -40,9 +40,9 @@ extension SimulatedReplicas {
         }
         operations[id] = operation
         switch step {
-        case .ask(let owner):
+        case .send(let owner):
             guard let index = peers.firstIndex(where: { $0.id == owner }) else { return }
-            if now - operation.beganAt > Self.callerTimeout {
+            if now - operation.startedAt > Self.callerTimeout {
                 problem = "operation \(id) is retried after its deadline, at \(now / 1_000_000) ms"
             }
             if operation.use == .increment || operation.use == .read {
@@ -53,7 +53,7 @@ extension SimulatedReplicas {
                 send(caller, index, .write(id, key: operation.key, row: operation.row, seen: nil))
             }
         // Replicas may return stale values on behalf of an unresponsive owner, so the simulator does not read from them.
-        case .askReplicas: resumeCaller(id, after: .missedAtReplicas(isReached: true))
+        case .readReplicas: resumeCaller(id, after: .missedAtReplicas(isReached: true))
         case .wait(_, let nanoseconds): queue.push(.look(id), at: now + min(nanoseconds, Self.pollInterval))
         case .load where operation.use == .read: end(id)
         case .load:

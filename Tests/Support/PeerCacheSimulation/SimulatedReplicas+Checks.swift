@@ -29,7 +29,7 @@ extension SimulatedReplicas {
     ///
     /// A fully replicated write must survive one crash. While slots are moving, however, old replicas may be released before new ones
     /// exist.
-    mutating func forgetLost(with victim: Int) {
+    mutating func discardLostWrites(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in durableStamps.indices where durableStamps[key] > .zero {
             let isStored = peers.indices.contains { peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key] }
@@ -53,7 +53,7 @@ extension SimulatedReplicas {
         return Slot.all.allSatisfy { slot in
             table.placement.peerIndices(of: slot, copies: scenario.copies.max() ?? 0).allSatisfy { member in
                 let peer = indices[Int(member)]
-                return peers[peer].store.isHeld(slot) && peers[peer].availability[slot.index] != .unavailable
+                return peers[peer].store.isStored(slot) && peers[peer].availability[slot.index] != .unavailable
             }
         }
     }

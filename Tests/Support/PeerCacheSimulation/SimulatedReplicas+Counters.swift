@@ -10,7 +10,7 @@ extension SimulatedReplicas {
         enum Logout { case unknown, acknowledged }
 
         /// The number of acknowledged increments, and the number of increments whose outcome is unknown.
-        var sure = 0, indeterminate = 0
+        var acknowledgedCount = 0, indeterminate = 0
         var logout: Logout?
         var changedAt: Int64 = 0
     }
@@ -23,7 +23,7 @@ extension SimulatedReplicas {
     mutating func beginCount() {
         let candidates = scenario.sessions > 0 ? Array(peers.indices) : table?.placed ?? []
         let callers = candidates.filter { index in
-            peers[index].isAlive && peers[index].version >= 0 && stallEnd(index) == nil && (scenario.sessions > 0 || !isApart(index))
+            peers[index].isAlive && peers[index].version >= 0 && stallEnd(index) == nil && (scenario.sessions > 0 || !isIsolated(index))
         }
         guard let caller = callers.randomElement(using: &random) else { return }
         // Sometimes start two operations at once, so that they conflict.
@@ -33,7 +33,8 @@ extension SimulatedReplicas {
             if use == .logout { counts[number].logout = .unknown }
             lastOperation += 1
             operations[lastOperation] = Operation(
-                key: scenario.keys + number, caller: caller, isRead: use == .read, minimumVersion: counts[number].sure, use: use)
+                key: scenario.keys + number, caller: caller, isRead: use == .read, minimumVersion: counts[number].acknowledgedCount,
+                use: use)
             queue.push(.begin(lastOperation), at: now)
         }
     }
@@ -41,19 +42,19 @@ extension SimulatedReplicas {
     private mutating func chooseUse(of number: Int, by caller: Int) -> SessionUse? {
         let count = counts[number]
         // Do not create a key in a separate group, because a key that the cluster lacks would survive the merge.
-        if count.sure == 0 { return isApart(caller) ? nil : .increment }
+        if count.acknowledgedCount == 0 { return isIsolated(caller) ? nil : .increment }
         if number < scenario.counters { return .increment }
         // The peers' clocks differ, so a logout in another group must come well after the login.
-        if isApart(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
+        if isIsolated(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
             return .logout
         }
         // If the other cache's values are reloadable, even idle sessions must survive, so leave half of the sessions idle.
         return count.logout != nil || scenario.hasLoaders && number.isMultiple(of: 2) ? nil : .read
     }
 
-    mutating func handleVersionedValue(_ id: OperationID, _ row: Int?, _ seen: Stamp, by owner: Int, isApart: Bool) {
+    mutating func handleVersionedValue(_ id: OperationID, _ row: Int?, _ seen: Stamp, by owner: Int, isIsolated: Bool) {
         guard let operation = operations[id] else { return }
-        if row ?? 0 < operation.minimumVersion, countsAll, !isApart, counts[operation.key - scenario.keys].logout == nil {
+        if row ?? 0 < operation.minimumVersion, countsAll, !isIsolated, counts[operation.key - scenario.keys].logout == nil {
             problem =
                 "counter \(operation.key) is \(row ?? 0) at peer \(owner), after \(operation.minimumVersion) increments, at \(now / 1_000_000) ms"
         }
@@ -65,15 +66,15 @@ extension SimulatedReplicas {
         send(operation.caller, owner, .write(id, key: operation.key, row: (row ?? 0) + 1, seen: seen))
     }
 
-    mutating func counted(_ operation: Operation, isApart: Bool) {
+    mutating func counted(_ operation: Operation, isIsolated: Bool) {
         let number = operation.key - scenario.keys
         counts[number].changedAt = now
-        if isApart { statistics.writesApart += 1 }
+        if isIsolated { statistics.isolatedWrites += 1 }
         if operation.use == .logout {
             counts[number].logout = .acknowledged
-        } else if !isApart {
+        } else if !isIsolated {
             // An increment in another group started from a false miss, so it must not count.
-            counts[number].sure += 1
+            counts[number].acknowledgedCount += 1
             statistics.counted += 1
         }
     }
@@ -93,9 +94,9 @@ extension SimulatedReplicas {
             let key = scenario.keys + number
             guard let owner = replicas(of: key, by: peers[any].placement).first.flatMap(index(of:)) else { continue }
             let row = storedEntry(owner, key)?.row ?? 0
-            if !(count.sure...count.sure + count.indeterminate ~= row) {
+            if !(count.acknowledgedCount...count.acknowledgedCount + count.indeterminate ~= row) {
                 problem =
-                    "counter \(key) is \(row) at the end, after \(count.sure) acknowledged and \(count.indeterminate) indeterminate increments"
+                    "counter \(key) is \(row) at the end, after \(count.acknowledgedCount) acknowledged and \(count.indeterminate) indeterminate increments"
             }
         }
     }

@@ -25,7 +25,7 @@ extension SimulatedReplicas {
         var progress = ReplicationProgress()
         var journal = CallerJournal()
         /// The replicas that have yet to confirm the writes of the current round, or nil if no round is pending.
-        var asked: [Int]?
+        var pendingReplicas: [Int]?
     }
 
     // MARK: Crashes
@@ -75,9 +75,9 @@ extension SimulatedReplicas {
         queue.push(.follow(index), at: now + 100_000_000)
         guard stallEnd(index) == nil, peers[index].version >= 0 else { return }
         peers[index].safety.progress.beginRound(clock: mint(index, above: .zero).clock)
-        if peers[index].safety.asked == nil, let sent = peers[index].safety.progress.sentInRound {
+        if peers[index].safety.pendingReplicas == nil, let sent = peers[index].safety.progress.sentInRound {
             let replicaIndices = sent.compactMap { sent in peers.firstIndex { $0.id == sent.holder } }
-            peers[index].safety.asked = replicaIndices
+            peers[index].safety.pendingReplicas = replicaIndices
             for replica in replicaIndices { send(index, replica, .askProgress(isRound: true)) }
             endRound(index)
         }
@@ -105,14 +105,14 @@ extension SimulatedReplicas {
         guard isRound else { return peers[index].safety.journal.removeReplicated(through: clock ?? 0, by: peers[other].id) }
         let missed = peers[index].safety.progress.recordCheck(of: peers[other].id, isAnswered: clock != nil, connectionCount: 1)
         for slot in missed?.slots ?? [] { peers[index].machine.markDirty(slot, at: peers[other].id) }
-        peers[index].safety.asked?.removeAll { $0 == other }
+        peers[index].safety.pendingReplicas?.removeAll { $0 == other }
         endRound(index)
     }
 
     private mutating func endRound(_ index: Int) {
-        guard peers[index].safety.asked?.isEmpty == true else { return }
+        guard peers[index].safety.pendingReplicas?.isEmpty == true else { return }
         peers[index].safety.progress.endRound(hasUnreportedMisses: peers[index].machine.dirtyCount > 0)
-        peers[index].safety.asked = nil
+        peers[index].safety.pendingReplicas = nil
     }
 
     mutating func replay(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int) {

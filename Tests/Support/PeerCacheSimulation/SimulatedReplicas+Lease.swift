@@ -51,7 +51,7 @@ extension SimulatedReplicas {
 
     mutating func followMembers(_ index: Int, _ table: Table) {
         peers[index].known.formUnion(table.present)
-        if !table.isApart { peers[index].isSearching = false }
+        if !table.isIsolated { peers[index].isSearching = false }
         let members = peers[index].known.compactMap { member($0, at: index) }.sorted { $0.record.id < $1.record.id }
         let view = MembershipView(me: peers[index].id, members: members, version: 0, digest: 0)
         let joins = !peers[index].isSearching || scenario.mutant == .servesWhileSearching

@@ -41,7 +41,7 @@ extension SimulatedReplicas {
         var effects: [ReplicaMachine.Effect] = []
         let store = peers[index].store
         peers[index].machine.handle(input, now: Instant(nanoseconds: now, hlc: reading(index)), isEmpty: store.isEmpty, into: &effects)
-        carryOut(effects, index)
+        perform(effects, index)
         if let placement { peers[index].placement = placement }
         for effect in effects {
             guard case .call(let id, let request, let other) = effect, let to = self.index(of: other) else { continue }
@@ -57,7 +57,7 @@ extension SimulatedReplicas {
         }
     }
 
-    private mutating func carryOut(_ effects: [ReplicaMachine.Effect], _ index: Int) {
+    private mutating func perform(_ effects: [ReplicaMachine.Effect], _ index: Int) {
         let caches = scenario.copies.enumerated().map { (index: CacheIndex(UInt16($0)), copies: $1) }
         for effect in effects {
             switch effect {
@@ -76,7 +76,7 @@ extension SimulatedReplicas {
         }
     }
 
-    mutating func answer(_ index: Int, _ requester: Int, _ bytes: [UInt8], _ request: Question) -> Response {
+    mutating func answer(_ index: Int, _ requester: Int, _ bytes: [UInt8], _ request: Request) -> Response {
         let requesterID = peers[requester].id, store = peers[index].store
         switch request {
         case .report(_, let digest), .missed(_, let digest):
@@ -87,7 +87,7 @@ extension SimulatedReplicas {
             if report.isMissed { step(index, .missed(report.slots, reportedBy: requesterID)) }
             var effects: [ReplicaMachine.Effect] = []
             let answer = peers[index].machine.answer(to: report.slots, of: requesterID, isEmpty: store.isEmpty, into: &effects)
-            carryOut(effects, index)
+            perform(effects, index)
             for key in 0..<(trace == nil ? 0 : scenario.keys) {
                 if let copy = answer.report?[slot(key)] {
                     trace?("\(now / 1_000_000) peer \(index) reports \(copy) to \(requester) of key \(key).")
@@ -97,8 +97,9 @@ extension SimulatedReplicas {
         case .pull(let pull, let since, let digest):
             guard let part = peers[index].machine.sendablePart(of: pull, to: requesterID, placement: digest) else { return .disagrees }
             return part.slots.isEmpty
-                ? .notHeld : exchange(index).page(part, withExpired: true, since: since).map { .bytes($0) } ?? .notHeld
-        case .repair(let bucket): return exchange(index).page(PullRequest(only: bucket), withExpired: false).map { .bytes($0) } ?? .notHeld
+                ? .notHeld : exchange(index).transferBatch(part, withExpired: true, since: since).map { .bytes($0) } ?? .notHeld
+        case .repair(let bucket):
+            return exchange(index).transferBatch(PullRequest(only: bucket), withExpired: false).map { .bytes($0) } ?? .notHeld
         case .compare:
             guard let summaries = bytes.withUnsafeBytes({ try? PayloadDecoder.compare($0) }) else { return .notHeld }
             return .bytes(
@@ -107,11 +108,11 @@ extension SimulatedReplicas {
         }
     }
 
-    mutating func answered(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ request: Question, from other: Int) {
+    mutating func answered(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ request: Request, from other: Int) {
         let answer: ReplicaMachine.Response
         switch response {
         case .disagrees: answer = .placementMismatch
-        case .notHeld: answer = .notHeld
+        case .notHeld: answer = .noCopy
         case .report(let bytes, let tagRemovals):
             for cache in scenario.copies.indices.map({ CacheIndex(UInt16($0)) }) {
                 peers[index].store.removeTags(tagRemovals[cache] ?? [], in: cache)
@@ -123,7 +124,7 @@ extension SimulatedReplicas {
     }
 
     private mutating func read(
-        _ bytes: UnsafeRawBufferPointer, answering request: Question, _ id: ReplicaMachine.CallID, at index: Int, from other: Int
+        _ bytes: UnsafeRawBufferPointer, answering request: Request, _ id: ReplicaMachine.CallID, at index: Int, from other: Int
     ) -> ReplicaMachine.Response {
         switch request {
         case .report, .missed: return .none
@@ -155,7 +156,7 @@ extension SimulatedReplicas {
         for key in page.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
             if let (stamp, row) = storedEntry(other, key) { apply(index, key, stamp, row) }
         }
-        for watermark in page.watermarks { peers[index].store.raiseFloor(watermark) }
+        for watermark in page.watermarks { peers[index].store.raiseWatermark(watermark) }
     }
 
     // MARK: Tracing

@@ -25,23 +25,23 @@ extension SimulatedReplicas {
                     me: id, duration: Self.leaseDuration, writeDuration: Self.writeLeaseDuration, isolationTimeout: isolationTimeout),
                 offset: UInt64.random(in: 0..<400, using: &random)))
         side.append(0)
-        peers[peers.count - 1].began = reading(peers.count - 1)
+        peers[peers.count - 1].startClock = reading(peers.count - 1)
         queue.push(.tick(peers.count - 1), at: now + 1)
         queue.push(.follow(peers.count - 1), at: now + 100_000_000)
     }
 
     /// The latest member table of the main cluster, ignoring those of separate groups.
-    var table: Table? { tables.last { !$0.isApart } }
+    var table: Table? { tables.last { !$0.isIsolated } }
 
-    func isApart(_ index: Int) -> Bool { peers[index].version >= 0 && tables[peers[index].version].isApart }
+    func isIsolated(_ index: Int) -> Bool { peers[index].version >= 0 && tables[peers[index].version].isIsolated }
 
     /// Whether a peer has stopped searching and runs its own cluster until it meets the others.
-    func hasFoundedOwnGroup(_ index: Int) -> Bool { isApart(index) && !peers[index].isSearching }
+    func hasFoundedOwnGroup(_ index: Int) -> Bool { isIsolated(index) && !peers[index].isSearching }
 
-    mutating func publish(placed: [Int], present: [Int], isApart: Bool = false, digest: UInt64? = nil) {
-        let members = placed.map { PlacementMember(id: peers[$0].id, started: peers[$0].began) }
+    mutating func publish(placed: [Int], present: [Int], isIsolated: Bool = false, digest: UInt64? = nil) {
+        let members = placed.map { PlacementMember(id: peers[$0].id, started: peers[$0].startClock) }
         guard let placement = try? Placement.build(members: members, digest: digest ?? UInt64(tables.count) + 1, ranks: 7) else { return }
-        tables.append(Table(placed: placed, present: present, isApart: isApart, placement: placement))
+        tables.append(Table(placed: placed, present: present, isIsolated: isIsolated, placement: placement))
         trace?("\(now / 1_000_000) table \(tables.count - 1): \(placed) placed, \(present) there")
         let version = tables.count - 1
         for peer in present { queue.push(.learn(peer, version: version), at: now + Int64.random(in: 0..<150_000_000, using: &random)) }
@@ -105,7 +105,7 @@ extension SimulatedReplicas {
         if scenario.ackedBy > 1 {
             peers[victim].cutFrom = Set(table.placed.filter { stall?.peer == $0 || Bool.random(using: &random) })
         }
-        forgetLost(with: victim)
+        discardLostWrites(with: victim)
         now += Self.failureDetection
         publish(placed: table.placed.filter { $0 != victim }, present: table.present.filter { $0 != victim })
     }

@@ -47,7 +47,7 @@ extension SimulatedReplicas {
         case .operate: operate()
         case .change: try change()
         case .start(let count): try start(count)
-        case .meet(let group): meet(group)
+        case .mergeGroup(let group): mergeGroup(group)
         case .leave(let index): leave(index)
         case .declareDead(let index): declareDead(index)
         case .rejoin(let index): rejoin(index)
@@ -80,7 +80,7 @@ extension SimulatedReplicas {
     }
 
     private mutating func deliver(_ message: Message, from: Int, to: Int) {
-        guard peers[from].isAlive || !isQuestion(message) else { return }
+        guard peers[from].isAlive || !isRequest(message) else { return }
         if peers[from].cutFrom.contains(to) { return lost(message, from: from, to: to) }
         if let end = stallEnd(to) { return queue.push(.deliver(from: from, to: to, message), at: end) }
         guard peers[to].isAlive, side[from] == side[to] else { return lost(message, from: from, to: to) }
@@ -109,10 +109,11 @@ extension SimulatedReplicas {
         case .fetched(let operation, let key, let caller, let stamp, let row): fetched(to, caller, operation, key, stamp, row)
         case .write(let operation, let key, let row, let seen): write(to, from, operation, key, row, seen: seen)
         case .got(let operation, let row, let isHit): handleReadResponse(operation, row, isHit: isHit)
-        case .written(let operation, let stamp, let isApart): handleWriteResponse(operation, stamp, by: from, isApart: isApart)
+        case .written(let operation, let stamp, let isApart): handleWriteResponse(operation, stamp, by: from, isIsolated: isApart)
         case .notOwner(let operation): resumeCaller(operation, after: .refused(isAgreed: true))
         case .look(let operation, let key): handleVersionedRead(to, from, operation, key)
-        case .looked(let operation, let row, let seen, let isApart): handleVersionedValue(operation, row, seen, by: from, isApart: isApart)
+        case .looked(let operation, let row, let seen, let isApart):
+            handleVersionedValue(operation, row, seen, by: from, isIsolated: isApart)
         case .overtaken(let operation):
             statistics.overtaken += 1
             resumeCaller(operation, after: .conflict)
@@ -133,7 +134,7 @@ extension SimulatedReplicas {
         }
     }
 
-    private func isQuestion(_ message: Message) -> Bool { if case .question = message { true } else { false } }
+    private func isRequest(_ message: Message) -> Bool { if case .question = message { true } else { false } }
 
     private mutating func lost(_ message: Message, from: Int, to: Int) {
         switch message {
@@ -172,7 +173,7 @@ extension SimulatedReplicas {
         // During a partition each side has its own table, so any peer that is placed in its own table can be the caller.
         let placed = scenario.splits ? Array(peers.indices) : table?.placed ?? []
         let callers = placed.filter { index in
-            guard peers[index].isAlive, peers[index].version >= 0, !isApart(index), pause?.peer != index, stall?.peer != index else {
+            guard peers[index].isAlive, peers[index].version >= 0, !isIsolated(index), pause?.peer != index, stall?.peer != index else {
                 return false
             }
             return !scenario.splits || tables[peers[index].version].placed.contains(index)
@@ -203,9 +204,9 @@ extension SimulatedReplicas {
         }
     }
 
-    private mutating func handleWriteResponse(_ id: OperationID, _ stamp: Stamp, by owner: Int, isApart: Bool) {
+    private mutating func handleWriteResponse(_ id: OperationID, _ stamp: Stamp, by owner: Int, isIsolated: Bool) {
         guard let operation = operations.removeValue(forKey: id) else { return }
-        if operation.use != nil { return counted(operation, isApart: isApart) }
+        if operation.use != nil { return counted(operation, isIsolated: isIsolated) }
         trace?("\(now / 1_000_000) key \(operation.key) is written at \(stamp.clock)")
         noteInJournal(operation, stamp, at: owner)
         isBeingWritten[operation.key] = false
@@ -237,7 +238,7 @@ extension SimulatedReplicas {
 
     mutating func admitRequest(_ index: Int, _ key: Int, from caller: Int? = nil) -> Bool {
         // A peer learns of the cluster when it accepts a member's connection, so the cluster's requests never reach a separate group.
-        if isApart(index), caller != index { return false }
+        if isIsolated(index), caller != index { return false }
         let admission = access(index, key).admit(isOwner: isOwner(index, key))
         if admission == .takingOver { step(index, .demand(SlotSet([slot(key)]))) }
         return admission == .admitted
@@ -352,7 +353,7 @@ extension SimulatedReplicas {
     }
 
     private mutating func get(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int) {
-        if !isApart(index), access(index, key).admit(isOwner: isOwner(index, key)) == .takingOver,
+        if !isIsolated(index), access(index, key).admit(isOwner: isOwner(index, key)) == .takingOver,
             let source = peers[index].machine.takeoverSource(of: slot(key)), let other = peers.firstIndex(where: { $0.id == source })
         {
             return send(index, other, .fetch(operation, key: key, caller: caller))

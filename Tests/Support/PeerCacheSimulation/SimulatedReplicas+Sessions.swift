@@ -16,9 +16,9 @@ extension SimulatedReplicas {
             try addPeer()
             let newcomer = peers.count - 1
             peers[newcomer].isSearching = Bool.random(using: &random)
-            (moving, statistics.joins, statistics.apart) = (moving + 1, statistics.joins + 1, statistics.apart + 1)
-            publish(placed: [newcomer], present: [newcomer], isApart: true)
-            queue.push(.meet([newcomer]), at: now + duration)
+            (moving, statistics.joins, statistics.isolatedJoins) = (moving + 1, statistics.joins + 1, statistics.isolatedJoins + 1)
+            publish(placed: [newcomer], present: [newcomer], isIsolated: true)
+            queue.push(.mergeGroup([newcomer]), at: now + duration)
         case .leave where table.placed.count > 3:
             moving += 1
             leave(victim)
@@ -59,7 +59,7 @@ extension SimulatedReplicas {
     /// In a settled cluster, every holder has every session that is protected from eviction, and none that has been logged out.
     mutating func checkSessionCopies() {
         guard let table, scenario.sessions > 0, problem == nil else { return }
-        for (number, count) in counts.enumerated().suffix(scenario.sessions) where count.sure > 0 {
+        for (number, count) in counts.enumerated().suffix(scenario.sessions) where count.acknowledgedCount > 0 {
             let key = scenario.keys + number
             guard count.logout != .unknown, now - count.changedAt > 100_000_000 else { continue }
             for replica in replicas(of: key, by: table.placement).compactMap(index(of:))

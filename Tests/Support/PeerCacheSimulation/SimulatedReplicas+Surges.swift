@@ -33,14 +33,14 @@ extension SimulatedReplicas {
         let group = Array(peers.count..<peers.count + count)
         for _ in group { try addPeer() }
         statistics.joins += count
-        if count == 1, Bool.random(using: &random) { return meet(group) }
+        if count == 1, Bool.random(using: &random) { return mergeGroup(group) }
         // Until the group meets the cluster, it owns all slots and has no entries.
-        statistics.apart += count
-        publish(placed: group, present: group, isApart: true)
-        queue.push(.meet(group), at: soon(800))
+        statistics.isolatedJoins += count
+        publish(placed: group, present: group, isIsolated: true)
+        queue.push(.mergeGroup(group), at: soon(800))
     }
 
-    mutating func meet(_ group: [Int]) {
+    mutating func mergeGroup(_ group: [Int]) {
         moving -= group.count
         guard let table else { return }
         publish(placed: table.placed + group, present: table.present + group)

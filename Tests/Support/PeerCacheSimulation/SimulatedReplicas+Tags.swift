@@ -29,7 +29,7 @@ extension SimulatedReplicas {
     mutating func beginTagRemoval() -> Bool {
         let tag = Int.random(in: 0..<scenario.tags, using: &random)
         let keys = (0..<scenario.keys).filter { $0 % scenario.tags == tag }
-        let callers = (table?.placed ?? []).filter { peers[$0].isAlive && peers[$0].version >= 0 && !isApart($0) }
+        let callers = (table?.placed ?? []).filter { peers[$0].isAlive && peers[$0].version >= 0 && !isIsolated($0) }
         guard !keys.contains(where: { isBeingWritten[$0] }), let caller = callers.randomElement(using: &random) else { return false }
         var versions: [Int: Int] = [:]
         for key in keys {
@@ -39,7 +39,7 @@ extension SimulatedReplicas {
         }
         lastOperation += 1
         removals[lastOperation] = TagRemovalCall(tag: tag, caller: caller, versions: versions)
-        askClocks(lastOperation)
+        requestClocks(lastOperation)
         return true
     }
 
@@ -48,7 +48,7 @@ extension SimulatedReplicas {
     }
 
     /// Queries all members, because each response carries its sender's clock.
-    private mutating func askClocks(_ id: OperationID) {
+    private mutating func requestClocks(_ id: OperationID) {
         guard let call = removals[id] else { return }
         for member in members(of: call.caller) { send(call.caller, member, .askClock(id)) }
         queue.push(.beginRemovalRound(id), at: now + 8_000_000)

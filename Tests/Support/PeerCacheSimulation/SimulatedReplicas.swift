@@ -162,7 +162,7 @@ package struct SimulatedReplicas {
         /// Joins and departures that were part of a surge.
         package var surges = 0
         /// New peers that ran separately before they found the cluster.
-        package var apart = 0
+        package var isolatedJoins = 0
         package var losses = 0
         package var pages = 0
         package var repairs = 0
@@ -180,7 +180,7 @@ package struct SimulatedReplicas {
         package var replays = 0
         package var sessionReads = 0
         /// Updates and logouts in a group that had not met the cluster.
-        package var writesApart = 0
+        package var isolatedWrites = 0
         package var evictions = 0
 
         package init() {}
@@ -201,7 +201,7 @@ package struct SimulatedReplicas {
         /// How far the peer's wall clock is ahead, in milliseconds.
         var offset: UInt64
         /// The peer's clock reading when it started.
-        var began: UInt64 = 0
+        var startClock: UInt64 = 0
         var placement = Placement.empty
         var version = -1
         var availability = [SlotAvailability](repeating: .owner, count: Slot.count)
@@ -220,7 +220,7 @@ package struct SimulatedReplicas {
         case noAnswer(Int, ReplicaMachine.CallID)
         case operate
         case change
-        case start(Int), meet([Int]), leave(Int)
+        case start(Int), mergeGroup([Int]), leave(Int)
         case declareDead(Int), rejoin(Int)
         case returned(Int)
         case loaded(Int, OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64, owner: Int)
@@ -234,8 +234,8 @@ package struct SimulatedReplicas {
     typealias OperationID = Int
 
     enum Message {
-        case question(ReplicaMachine.CallID, [UInt8], Question)
-        case answer(ReplicaMachine.CallID, Response, Question)
+        case question(ReplicaMachine.CallID, [UInt8], Request)
+        case answer(ReplicaMachine.CallID, Response, Request)
         case reads(RecentReads.Notice)
         case renew(sentAt: Int64), renewed(sentAt: Int64)
         case apply(key: Int, Stamp, row: Int?)
@@ -256,7 +256,7 @@ package struct SimulatedReplicas {
         case clock(OperationID)
     }
 
-    typealias Question = ReplicaMachine.Request
+    typealias Request = ReplicaMachine.Request
 
     enum Response {
         case bytes([UInt8]), disagrees, notHeld
@@ -268,7 +268,7 @@ package struct SimulatedReplicas {
         var placed: [Int]
         var present: [Int]
         /// Whether the table belongs to a group of new peers that have not found the cluster yet.
-        var isApart: Bool
+        var isIsolated: Bool
         var placement: Placement
     }
 
@@ -283,7 +283,7 @@ package struct SimulatedReplicas {
         var use: SessionUse?
         /// Whether an update has sent its write.
         var isWriting = false
-        var beganAt: Int64 = 0
+        var startedAt: Int64 = 0
         var callerState = CallerOperation(.read(loads: true), timeout: 0, now: 0)
         /// The digest of the placement under which the caller sent its last request.
         var requestPlacementDigest: UInt64 = 0

@@ -115,8 +115,8 @@ struct StreamSender {
         }
     }
 
-    /// Handles a cumulative acknowledgement of all segments below `number`, and selective acknowledgements of those in `held`.
-    mutating func acknowledged(below number: Int, held: [Int], _ now: Int64) {
+    /// Handles a cumulative acknowledgement of all segments below `number`, and selective acknowledgements of those in `sacked`.
+    mutating func acknowledged(below number: Int, sacked: [Int], _ now: Int64) {
         let wasInFlight = inFlight
         var latest = (order: 0, hasProgress: false), advanced = 0, sample: Int64?
         while base < number, let first = segments.first, first.isSent {
@@ -130,7 +130,7 @@ struct StreamSender {
             sentCount -= 1
             advanced += 1
         }
-        for number in held where number >= base && number - base < sentCount && !segments[number - base].isSelectivelyAcknowledged {
+        for number in sacked where number >= base && number - base < sentCount && !segments[number - base].isSelectivelyAcknowledged {
             segments[number - base].isSelectivelyAcknowledged = true
             segments[number - base].isLost = false
             latest = (max(latest.order, segments[number - base].order), true)
@@ -174,7 +174,7 @@ struct StreamReceiver {
     var acknowledgeAt: Int64?
 
     /// The numbers of the out-of-order segments, ascending.
-    var held: [Int] { outOfOrder.map(\.number) }
+    var sacked: [Int] { outOfOrder.map(\.number) }
 
     /// - Returns: The payloads that can now be delivered, and whether to acknowledge immediately.
     mutating func receive(_ number: Int, _ payload: StreamPayload?) -> (ready: [StreamPayload], isUrgent: Bool) {

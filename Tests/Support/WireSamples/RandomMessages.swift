@@ -90,11 +90,11 @@ package struct RandomMessages {
     package func gossip(using random: inout some RandomNumberGenerator) -> GossipMessage {
         let sequence = number(using: &random), placement = number(using: &random)
         switch random.next() % 12 {
-        case 0: return .ping(sequence: sequence, placement: placement, updates: claims(using: &random))
-        case 1: return .ack(sequence: sequence, placement: placement, updates: claims(using: &random))
-        case 2: return .nack(sequence: sequence, updates: claims(using: &random))
-        case 3: return .relay(sequence: sequence, target: id(using: &random), updates: claims(using: &random))
-        case 4: return .updates(placement: placement, claims(using: &random))
+        case 0: return .ping(sequence: sequence, placement: placement, updates: memberUpdates(using: &random))
+        case 1: return .ack(sequence: sequence, placement: placement, updates: memberUpdates(using: &random))
+        case 2: return .nack(sequence: sequence, updates: memberUpdates(using: &random))
+        case 3: return .relay(sequence: sequence, target: id(using: &random), updates: memberUpdates(using: &random))
+        case 4: return .updates(placement: placement, memberUpdates(using: &random))
         case 5:
             let step = Accusation.Step(rawValue: UInt8(random.next() % 3)) ?? .accuse
             return .accusation(Accusation(step, id(using: &random), incarnation: incarnation(using: &random)))
@@ -119,7 +119,7 @@ package struct RandomMessages {
         }
     }
 
-    private func claims(using random: inout some RandomNumberGenerator) -> [MemberUpdate] {
+    private func memberUpdates(using random: inout some RandomNumberGenerator) -> [MemberUpdate] {
         (0..<Int(random.next() % UInt64(membersMax + 1))).map { _ in
             MemberUpdate(
                 member(using: &random), accuser: UInt32(truncatingIfNeeded: number(using: &random)), withRecord: random.next() % 2 == 0)

@@ -7,8 +7,8 @@ struct CrashScenarios {
     let options: GossipOptions
     private var sizes: [Int] { options.sizes.filter { $0 <= 128 } }
 
-    func cells() -> [GossipBars.Cell] {
-        var cells: [GossipBars.Cell] = []
+    func cells() -> [GossipBenchmark.Cell] {
+        var cells: [GossipBenchmark.Cell] = []
         for size in sizes { for loss in options.losses { cells.append { killed(size, loss) } } }
         cells.append { killed(2, 0) }
         if options.sizes.contains(1000), options.losses.contains(0) { cells.append { killed(1000, 0) } }
@@ -34,7 +34,7 @@ struct CrashScenarios {
 
     // MARK: Real crashes
 
-    private func killed(_ size: Int, _ loss: UInt32) -> [GossipFigure] {
+    private func killed(_ size: Int, _ loss: UInt32) -> [GossipMeasurement] {
         let lab = lab(size, loss), crashes = max(2, size >= 1000 ? options.crashes / 10 : options.crashes)
         var times: [Int64] = [], slowest: [Int64] = []
         for _ in 0..<crashes {
@@ -48,13 +48,13 @@ struct CrashScenarios {
         let isTypical = size > 2 && size < 1000 && loss == 0
         let last = isTypical ? 1.0 : size == 1000 ? 1.2 : nil
         return [
-            GossipFigure("\(name).p50", times.seconds(atPercent: 50), "s", bar: isTypical ? 0.7 : nil, basis: basis),
-            GossipFigure("\(name).p99", times.seconds(atPercent: 99), "s", bar: p99, basis: basis),
-            GossipFigure("\(name).slowest", slowest.seconds(atPercent: 99), "s", bar: last, basis: basis),
+            GossipMeasurement("\(name).p50", times.seconds(atPercent: 50), "s", bar: isTypical ? 0.7 : nil, basis: basis),
+            GossipMeasurement("\(name).p99", times.seconds(atPercent: 99), "s", bar: p99, basis: basis),
+            GossipMeasurement("\(name).slowest", slowest.seconds(atPercent: 99), "s", bar: last, basis: basis),
         ]
     }
 
-    private func manyAtOnce() -> [GossipFigure] {
+    private func manyAtOnce() -> [GossipMeasurement] {
         let lab = lab(16, 0), rounds = max(2, options.crashes / 10)
         var withPaused: [Int64] = [], third: [Int64] = []
         for _ in 0..<rounds {
@@ -70,8 +70,9 @@ struct CrashScenarios {
             lab.restart(killed)
         }
         return [
-            GossipFigure("crash.16.paused-third.p99", withPaused.seconds(atPercent: 99), "s", bar: 1, basis: "\(rounds) crashes"),
-            GossipFigure("crash.16.third-killed.p99", third.seconds(atPercent: 99), "s", bar: 2, basis: "\(rounds) rounds of 5 crashes"),
+            GossipMeasurement("crash.16.paused-third.p99", withPaused.seconds(atPercent: 99), "s", bar: 1, basis: "\(rounds) crashes"),
+            GossipMeasurement(
+                "crash.16.third-killed.p99", third.seconds(atPercent: 99), "s", bar: 2, basis: "\(rounds) rounds of 5 crashes"),
         ]
     }
 
@@ -96,16 +97,16 @@ struct CrashScenarios {
         return lab.cluster.falsePositives[before...].count { causes.contains($0.cause) }
     }
 
-    private func resetOnly(_ size: Int, _ loss: UInt32, _ refused: Int64) -> [GossipFigure] {
+    private func resetOnly(_ size: Int, _ loss: UInt32, _ refused: Int64) -> [GossipMeasurement] {
         let runs = options.resets, lab = lab(size, loss)
         let wrong = falsePositives(lab, runs: runs) { seat, cluster in
             if refused > 0 { cluster.apply(.refuseBoth(seat, for: lab.duration(1_000_000...refused * 1_000_000))) }
             cluster.apply(.reset(seat))
         }
-        return [GossipFigure("alive.\(size).\(loss)%.reset-\(refused)ms", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).\(loss)%.reset-\(refused)ms", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
-    private func refusedByMost(_ size: Int, _ loss: UInt32) -> [GossipFigure] {
+    private func refusedByMost(_ size: Int, _ loss: UInt32) -> [GossipMeasurement] {
         let lab = lab(size, loss), runs = max(4, options.resets / 4), before = lab.cluster.falsePositives.count
         for run in 0..<runs {
             let seat = run % size, watchers = lab.watchers(of: seat), count = size == 5 ? 3 : watchers.count * 9 / 10 + 1
@@ -117,39 +118,39 @@ struct CrashScenarios {
         }
         let wrong = Double(lab.cluster.falsePositives.count - before) * 1000 / Double(runs)
         let bar = loss == 0 ? 0.0 : 6
-        return [GossipFigure("alive.\(size).\(loss)%.refused-by-most", wrong, "per 1000", bar: bar, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).\(loss)%.refused-by-most", wrong, "per 1000", bar: bar, basis: "\(runs) runs")]
     }
 
-    private func inboundRefused(_ size: Int) -> [GossipFigure] {
+    private func inboundRefused(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 10)
         let wrong = falsePositives(lab(size, 0), runs: runs, causes: [.crashed]) { seat, cluster in
             cluster.apply(.refuseInbound(seat, for: 20 * GossipLab.second))
             cluster.apply(.reset(seat))
             cluster.advance(by: 20 * GossipLab.second)
         }
-        return [GossipFigure("alive.\(size).inbound-refused", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).inbound-refused", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
     /// Simulates a peer whose sidecar proxy resets its connections and briefly refuses new ones. No peer may be declared dead, least of all
     /// by the affected peer.
-    private func ownSidecar(_ size: Int) -> [GossipFigure] {
+    private func ownSidecar(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 10)
         let wrong = falsePositives(lab(size, 0), runs: runs) { seat, cluster in
             cluster.apply(.refuseBoth(seat, for: 400_000_000))
             cluster.apply(.reset(seat))
         }
-        return [GossipFigure("alive.\(size).own-sidecar", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).own-sidecar", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
-    private func stopped(_ size: Int) -> [GossipFigure] {
+    private func stopped(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 10), lab = lab(size, 0)
         let wrong = falsePositives(lab, runs: runs, causes: [.crashed]) { seat, cluster in
             cluster.apply(.pause(seat, for: lab.duration(100_000_000...10 * GossipLab.second)))
         }
-        return [GossipFigure("alive.\(size).stopped", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).stopped", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
-    private func unreachable(_ size: Int) -> [GossipFigure] {
+    private func unreachable(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 20), lab = lab(size, 0)
         var slowest = 0.0
         for run in 0..<runs {
@@ -160,6 +161,6 @@ struct CrashScenarios {
             slowest = max(slowest, lab.secondsToAgree(limit: 60 * GossipLab.second) ?? 60)
             lab.pause(31 * GossipLab.second...33 * GossipLab.second)
         }
-        return [GossipFigure("alive.\(size).unreachable.back", slowest, "s", bar: 2, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).unreachable.back", slowest, "s", bar: 2, basis: "\(runs) runs")]
     }
 }

@@ -13,9 +13,9 @@ final class GossipLab {
     private var known: [Int64] = []
     private var isKnown: Set<Int> = []  // Each element is observer × 2^20 + subject. It is never iterated.
 
-    init(_ size: Int, lossPercent: UInt32, carriage: GossipTransport = .streams, _ configuration: GossipConfiguration, seed: UInt64) {
+    init(_ size: Int, lossPercent: UInt32, transport: GossipTransport = .streams, _ configuration: GossipConfiguration, seed: UInt64) {
         var scenario = Scenario(peers: size)
-        scenario.transport = carriage
+        scenario.transport = transport
         scenario.quality = LinkQuality(lossPercent: lossPercent)
         scenario.configuration = configuration
         scenario.startSpread = Int64(size) * 10_000_000

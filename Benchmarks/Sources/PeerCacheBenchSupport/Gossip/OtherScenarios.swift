@@ -7,8 +7,8 @@ struct OtherScenarios {
     let options: GossipOptions
     private let second = GossipLab.second
 
-    func cells() -> [GossipBars.Cell] {
-        var cells: [GossipBars.Cell] = []
+    func cells() -> [GossipBenchmark.Cell] {
+        var cells: [GossipBenchmark.Cell] = []
         for size in options.sizes where size <= 128 {
             for length in [2, 10, 60] as [Int64] { cells.append { paused(size, length) } }
             for minutes in [5, 120] as [Int64] where minutes == 5 || options.hoursScale >= 0.01 {
@@ -25,7 +25,7 @@ struct OtherScenarios {
 
     private func lab(_ size: Int) -> GossipLab { GossipLab(size, lossPercent: 0, GossipConfiguration(), seed: options.seed) }
 
-    private func paused(_ size: Int, _ length: Int64) -> [GossipFigure] {
+    private func paused(_ size: Int, _ length: Int64) -> [GossipMeasurement] {
         let lab = lab(size), rounds = max(2, min(30, options.crashes / 10))
         var wrong = 0, back = 0.0
         for _ in 0..<rounds {
@@ -39,23 +39,23 @@ struct OtherScenarios {
         }
         let name = "other.\(size).paused-\(length)s", basis = "\(rounds) pauses"
         return [
-            GossipFigure("\(name).wrong", Double(wrong), "verdicts", bar: 0, basis: basis),
-            GossipFigure("\(name).back", back, "s", bar: length == 2 ? nil : 2, basis: basis),
+            GossipMeasurement("\(name).wrong", Double(wrong), "verdicts", bar: 0, basis: basis),
+            GossipMeasurement("\(name).back", back, "s", bar: length == 2 ? nil : 2, basis: basis),
         ]
     }
 
-    private func partition(_ size: Int, _ minutes: Int64, _ label: String, _ side: [Int]) -> [GossipFigure] {
+    private func partition(_ size: Int, _ minutes: Int64, _ label: String, _ side: [Int]) -> [GossipMeasurement] {
         let lab = lab(size)
         lab.cluster.apply(.partition([side], for: minutes * 60 * second))
         lab.cluster.advance(by: minutes * 60 * second)
         let healed = lab.secondsToAgree(limit: 300 * second, step: 100_000_000) ?? 300
         let bar = minutes == 5 ? 15.0 : 45
-        return [GossipFigure("other.\(size).\(label)-\(minutes)min.healed", healed, "s", bar: bar, basis: "1 partition")]
+        return [GossipMeasurement("other.\(size).\(label)-\(minutes)min.healed", healed, "s", bar: bar, basis: "1 partition")]
     }
 
     /// Replaces every process in turn. The replacement starts after a quick restart, after a graceful leave, or after a process from
     /// another cluster has used the address for a while.
-    private func rollingRestart() -> [GossipFigure] {
+    private func rollingRestart() -> [GossipMeasurement] {
         let lab = lab(16), cluster = lab.cluster
         var seen = 0.0, ghosts = 0, replaced: [Int] = []
         let before = cluster.falsePositives.count
@@ -80,18 +80,18 @@ struct OtherScenarios {
             cluster.advance(by: 2 * second)
         }
         cluster.advance(by: 30 * second)
-        for number in replaced where cluster.holders(of: number) > 0 { ghosts += 1 }
+        for number in replaced where cluster.viewCount(of: number) > 0 { ghosts += 1 }
         cluster.checkTables()
         let wrong = cluster.falsePositives.count - before, merges = cluster.violations.count
         return [
-            GossipFigure("other.16.rolling.seen", seen, "s", bar: 1, basis: "6 restarts at the same address"),
-            GossipFigure("other.16.rolling.wrong", Double(wrong), "verdicts", bar: 0, basis: "16 restarts"),
-            GossipFigure("other.16.rolling.ghosts", Double(ghosts), "members", bar: 0, basis: "16 restarts"),
-            GossipFigure("other.16.rolling.merges", Double(merges), "violations", bar: 0, basis: "5 peers from another cluster"),
+            GossipMeasurement("other.16.rolling.seen", seen, "s", bar: 1, basis: "6 restarts at the same address"),
+            GossipMeasurement("other.16.rolling.wrong", Double(wrong), "verdicts", bar: 0, basis: "16 restarts"),
+            GossipMeasurement("other.16.rolling.ghosts", Double(ghosts), "members", bar: 0, basis: "16 restarts"),
+            GossipMeasurement("other.16.rolling.merges", Double(merges), "violations", bar: 0, basis: "5 peers from another cluster"),
         ]
     }
 
-    private func starts(_ size: Int, _ state: DiscoveryState) -> [GossipFigure] {
+    private func starts(_ size: Int, _ state: DiscoveryState) -> [GossipMeasurement] {
         var scenario = Scenario(peers: size)
         scenario.configuration = GossipConfiguration()
         let cluster = SimulatedCluster(scenario, seed: options.seed)
@@ -99,10 +99,10 @@ struct OtherScenarios {
         cluster.start()
         if state != .right { cluster.advance(by: 30 * second) }
         let elapsed = cluster.advance(upTo: 120 * second, step: 50_000_000) { $0.agrees } ?? 120 * second
-        return [GossipFigure("other.\(size).start-dns-\(state)", Double(elapsed) / 1e9, "s", bar: 10, basis: "1 start")]
+        return [GossipMeasurement("other.\(size).start-dns-\(state)", Double(elapsed) / 1e9, "s", bar: 10, basis: "1 start")]
     }
 
-    private func leave(_ size: Int) -> [GossipFigure] {
+    private func leave(_ size: Int) -> [GossipMeasurement] {
         let lab = lab(size), cluster = lab.cluster, rounds = max(2, min(10, options.crashes / 30))
         var slowest = 0.0
         let suspected = cluster.counts.suspected
@@ -120,12 +120,12 @@ struct OtherScenarios {
         }
         let suspicions = Double(cluster.counts.suspected - suspected)
         return [
-            GossipFigure("other.\(size).leave.seen", slowest, "s", bar: 1, basis: "\(rounds) graceful leaves"),
-            GossipFigure("other.\(size).leave.suspicions", suspicions, "suspicions", bar: 0, basis: "\(rounds) graceful leaves"),
+            GossipMeasurement("other.\(size).leave.seen", slowest, "s", bar: 1, basis: "\(rounds) graceful leaves"),
+            GossipMeasurement("other.\(size).leave.suspicions", suspicions, "suspicions", bar: 0, basis: "\(rounds) graceful leaves"),
         ]
     }
 
-    private func large() -> [GossipFigure] {
+    private func large() -> [GossipMeasurement] {
         let clock = ContinuousClock()
         var lab: GossipLab?
         let joining = clock.measure { lab = self.lab(1000) }
@@ -134,9 +134,9 @@ struct OtherScenarios {
         let handled = max(1, (lab?.cluster.counts.inputs ?? 0) - inputs)
         let each = minute / .microseconds(1) / Double(handled)
         return [
-            GossipFigure("other.1000.join.real", joining / .seconds(1), "s", basis: "starts within 10 s, then 30 s"),
-            GossipFigure("other.1000.minute.real", minute / .seconds(1), "s", bar: 60, basis: "one thread"),
-            GossipFigure("other.1000.input.real", each, "µs", basis: "\(handled) inputs, including simulation overhead"),
+            GossipMeasurement("other.1000.join.real", joining / .seconds(1), "s", basis: "starts within 10 s, then 30 s"),
+            GossipMeasurement("other.1000.minute.real", minute / .seconds(1), "s", bar: 60, basis: "one thread"),
+            GossipMeasurement("other.1000.input.real", each, "µs", basis: "\(handled) inputs, including simulation overhead"),
         ]
     }
 }

@@ -27,8 +27,8 @@ struct SilentFailures {
     ]
     private static let fastBars: [Int: (p50: Double, p99: Double)] = [3: (2.9, 4), 16: (3.3, 6), 128: (5, 8.5)]
 
-    func cells() -> [GossipBars.Cell] {
-        Self.bars.filter { options.sizes.contains($0.size) && options.losses.contains($0.loss) }.map { bar in { figures(bar) } }
+    func cells() -> [GossipBenchmark.Cell] {
+        Self.bars.filter { options.sizes.contains($0.size) && options.losses.contains($0.loss) }.map { bar in { evaluate(bar) } }
     }
 
     /// The measurements of one run.
@@ -38,27 +38,28 @@ struct SilentFailures {
         var seconds: Int64
     }
 
-    private func figures(_ bar: Target) -> [GossipFigure] {
+    private func evaluate(_ bar: Target) -> [GossipMeasurement] {
         let name = "silent.\(bar.size).\(bar.loss)%"
         let standard = run(bar, .standard, .streams)
-        var measurements = figures("\(name).p.streams", standard, bar, hasWire: true)
+        var measurements = evaluate("\(name).p.streams", standard, bar, hasWire: true)
         guard options.compares else { return measurements }
         var onMessages = bar
         if bar.loss == 30 {
             let (wrong, bytes) = bar.size == 3 ? (0.2, 550.0) : bar.size == 16 ? (0.5, 1_250) : (5, 7_500)
             (onMessages.wrong, onMessages.bytes) = (wrong, bytes)
         }
-        measurements += self.figures("\(name).p.messages", run(bar, .standard, .messages), onMessages, hasWire: false)
+        measurements += self.evaluate("\(name).p.messages", run(bar, .standard, .messages), onMessages, hasWire: false)
         if let fast = Self.fastBars[bar.size], bar.loss < 30 {
             var other = bar
             (other.p50, other.p99, other.bytes) = (fast.p50, fast.p99, bar.loss == 0 ? 430 : .infinity)
-            measurements += self.figures("\(name).f.streams", run(bar, .fast, .streams), other, hasWire: false)
+            measurements += self.evaluate("\(name).f.streams", run(bar, .fast, .streams), other, hasWire: false)
         }
         return measurements
     }
 
     private func run(_ bar: Target, _ profile: GossipProfile, _ transport: GossipTransport) -> RunResult {
-        let lab = GossipLab(bar.size, lossPercent: bar.loss, carriage: transport, GossipConfiguration(profile: profile), seed: options.seed)
+        let lab = GossipLab(
+            bar.size, lossPercent: bar.loss, transport: transport, GossipConfiguration(profile: profile), seed: options.seed)
         let crashes = max(2, bar.size >= 1000 ? options.crashes / 10 : options.crashes)
         let hours = (bar.size <= 16 ? 100 : bar.size <= 128 ? 10 : 1) * options.hoursScale
         let seconds = max(60, Int64(hours * 3600))
@@ -75,15 +76,15 @@ struct SilentFailures {
             seconds: seconds)
     }
 
-    private func figures(_ name: String, _ result: RunResult, _ bar: Target, hasWire: Bool) -> [GossipFigure] {
+    private func evaluate(_ name: String, _ result: RunResult, _ bar: Target, hasWire: Bool) -> [GossipMeasurement] {
         let crashes = "\(result.crashes) crashes", time = "\(result.seconds) s"
         var measurements = [
-            GossipFigure("\(name).detect.p50", result.p50, "s", bar: bar.p50, basis: crashes),
-            GossipFigure("\(name).detect.p99", result.p99, "s", bar: bar.p99, basis: crashes),
-            GossipFigure("\(name).wrong", result.wrongPerHour, "1/h", bar: bar.wrong, basis: time),
-            GossipFigure("\(name).bytes", result.bytes, "B/s", bar: bar.bytes.isFinite ? bar.bytes : nil, basis: time),
+            GossipMeasurement("\(name).detect.p50", result.p50, "s", bar: bar.p50, basis: crashes),
+            GossipMeasurement("\(name).detect.p99", result.p99, "s", bar: bar.p99, basis: crashes),
+            GossipMeasurement("\(name).wrong", result.wrongPerHour, "1/h", bar: bar.wrong, basis: time),
+            GossipMeasurement("\(name).bytes", result.bytes, "B/s", bar: bar.bytes.isFinite ? bar.bytes : nil, basis: time),
         ]
-        if hasWire { measurements.append(GossipFigure("\(name).wire", result.wire, "B/s", bar: bar.wire, basis: time)) }
+        if hasWire { measurements.append(GossipMeasurement("\(name).wire", result.wire, "B/s", bar: bar.wire, basis: time)) }
         return measurements
     }
 }

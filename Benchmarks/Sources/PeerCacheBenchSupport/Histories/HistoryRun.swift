@@ -78,11 +78,11 @@ public struct HistoryRun: Sendable {
                 ("fast splits", statistics.splits),
                 ("pauses", statistics.pauses), ("lapsed leases", statistics.lapses),
                 ("fast losses", statistics.losses), ("repairs", statistics.repairs), ("concurrent joins and leaves", statistics.surges),
-                ("isolated joins", statistics.apart), ("replica checks", statistics.checks),
+                ("isolated joins", statistics.isolatedJoins), ("replica checks", statistics.checks),
                 ("increments", statistics.counted), ("increment conflicts", statistics.overtaken),
                 ("tag removals", statistics.tagRemovals), ("failed loads", statistics.failedLoads),
                 ("expired hits", statistics.expiredHits),
-                ("session reads", statistics.sessionReads), ("isolated writes", statistics.writesApart),
+                ("session reads", statistics.sessionReads), ("isolated writes", statistics.isolatedWrites),
                 ("fast evictions", statistics.evictions),
             ]
             return

@@ -24,24 +24,24 @@ struct DeployPeerCommand: AsyncParsableCommand {
                 while !Task.isCancelled {
                     if !isListening, let address = peer.address {
                         isListening = true
-                        say("listens \(address)")
+                        printLine("listens \(address)")
                     }
                     let loads = peer.snapshot().caches[cache.name]?.loads ?? 0
                     let readiness = peer.readiness
                     let reasons = readiness.reasons.joined(separator: ", ")
                     let line = "state \(readiness.isReady) \(loads) \(peer.snapshot().memberCount) \(reasons)"
-                    if line != last { say(line) }
+                    if line != last { printLine(line) }
                     last = line
                     try? await Task.sleep(for: .milliseconds(50))
                 }
             }
             try await group.next()
-            say("state false \(peer.snapshot().caches[cache.name]?.loads ?? 0) 0")
+            printLine("state false \(peer.snapshot().caches[cache.name]?.loads ?? 0) 0")
             group.cancelAll()
         }
     }
 
-    private func say(_ line: String) {
+    private func printLine(_ line: String) {
         print(line)
         fflush(nil)
     }

@@ -72,16 +72,16 @@ struct GossipCommand: AsyncParsableCommand {
         let machine = Machine(peers: [:])
         write(json ? Report.encoded(["machine": machine]) : machine.description)
         var missed = 0
-        await GossipBars.run(try options(), threads: threads) { measurement in
-            if measurement.isMet == false { missed += 1 }
+        await GossipBenchmark.run(try options(), threads: threads) { measurement in
+            if measurement.meetsTarget == false { missed += 1 }
             let value = (measurement.value * 1000).rounded() / 1000
             if json {
                 let line = Line(
-                    metric: measurement.metric, value: value, unit: measurement.unit, bar: measurement.bar, met: measurement.isMet,
+                    metric: measurement.metric, value: value, unit: measurement.unit, bar: measurement.bar, met: measurement.meetsTarget,
                     basis: measurement.basis)
                 write(Report.encoded(line))
             } else {
-                let bar = measurement.bar.map { "target \($0), \(measurement.isMet == true ? "met" : "missed")" } ?? "no target"
+                let bar = measurement.bar.map { "target \($0), \(measurement.meetsTarget == true ? "met" : "missed")" } ?? "no target"
                 write("\(measurement.metric)  \(value) \(measurement.unit)  \(bar)  (\(measurement.basis))")
             }
         }

@@ -33,9 +33,9 @@ struct ClusterCommand: AsyncParsableCommand {
         let cluster = try await LocalCluster(peers: peers, loops: options.loops, settings) { _ in value }
         let load = try options.load(cluster.peers.map(\.cache))
         Report.progress("\(peers) peers running; \(options.callers) callers")
-        if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, says: false) }
+        if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false) }
         let before = ReadShares(cluster.peers), loadsBefore = cluster.loaderCalls.total
-        let result = await load.run(callers: options.callers, seconds: options.seconds, says: true)
+        let result = await load.run(callers: options.callers, seconds: options.seconds, printsProgress: true)
         let loads = cluster.loaderCalls.total - loadsBefore
         var measurements = Measurements()
         measurements.add("cluster", result)

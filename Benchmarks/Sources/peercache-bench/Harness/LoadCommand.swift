@@ -78,9 +78,9 @@ struct LoadCommand: AsyncParsableCommand {
     private func measure(_ observer: BenchPeer) async throws {
         let load = try options.load([observer.cache])
         if !noFill { try await observer.cache.fill(load.keys, load.value) }
-        if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, says: false) }
+        if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false) }
         let before = ReadShares([observer])
-        let result = await load.run(callers: options.callers, seconds: options.seconds, says: true)
+        let result = await load.run(callers: options.callers, seconds: options.seconds, printsProgress: true)
         var measurements = Measurements()
         measurements.add("load", result)
         ReadShares([observer]).add(since: before, "load", into: &measurements)

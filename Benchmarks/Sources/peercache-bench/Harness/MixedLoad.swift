@@ -25,11 +25,11 @@ struct MixedLoad: Sendable {
     let value: ByteBuffer
     let seed: UInt64
 
-    /// - Parameter says: Whether to print a progress line every second.
-    func run(callers: Int, seconds: Double, says: Bool) async -> Result {
+    /// - Parameter printsProgress: Whether to print a progress line every second.
+    func run(callers: Int, seconds: Double, printsProgress: Bool) async -> Result {
         let begin = Clock.nanoseconds, end = begin + UInt64(seconds * 1e9)
         let tallies = (0..<callers).map { _ in Tally() }
-        let progress = says ? Task { await Self.say(tallies) } : nil
+        let progress = printsProgress ? Task { await Self.printProgress(tallies) } : nil
         defer { progress?.cancel() }
         var gets = Latencies(), sets = Latencies(), result = Result()
         await withTaskGroup(of: (gets: Latencies, sets: Latencies).self) { group in
@@ -87,7 +87,7 @@ struct MixedLoad: Sendable {
         return (gets, sets)
     }
 
-    private static func say(_ tallies: [Tally]) async {
+    private static func printProgress(_ tallies: [Tally]) async {
         func sum(_ count: (Tally) -> Int) -> Int { tallies.reduce(0) { $0 + count($1) } }
         var last = (gets: 0, sets: 0), second = 0
         while true {

@@ -35,7 +35,7 @@ final class MemberChild {
         }
     }
 
-    static func ours(_ name: String, seeds: [String]) throws -> MemberChild {
+    static func peerCache(_ name: String, seeds: [String]) throws -> MemberChild {
         try MemberChild(ChildProcess.another(["member"] + seeds.flatMap { ["--seed", $0] }))
     }
 

@@ -22,11 +22,11 @@ struct MemberCommand: AsyncParsableCommand {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await peer.run() }
             while peer.address == nil { try await Task.sleep(for: .milliseconds(2)) }
-            try say("listens", peer.id, peer.address ?? "")
+            try printEvent("listens", peer.id, peer.address ?? "")
             for await event in events {
                 switch event {
-                case .joined(let member): try say("joined", member.id, member.address)
-                case .dead(let id, let cause): try say("dead", id, cause.rawValue)
+                case .joined(let member): try printEvent("joined", member.id, member.address)
+                case .dead(let id, let cause): try printEvent("dead", id, cause.rawValue)
                 default: break
                 }
             }
@@ -41,7 +41,7 @@ struct MemberCommand: AsyncParsableCommand {
         var detail: String
     }
 
-    private func say(_ kind: String, _ peer: String, _ detail: String) throws {
+    private func printEvent(_ kind: String, _ peer: String, _ detail: String) throws {
         let line = Line(time: Date().timeIntervalSince1970, kind: kind, peer: peer, detail: detail)
         try FileHandle.standardOutput.write(contentsOf: JSONEncoder().encode(line) + Data("\n".utf8))
     }

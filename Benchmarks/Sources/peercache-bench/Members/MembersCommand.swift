@@ -32,7 +32,7 @@ struct MembersCommand: AsyncParsableCommand {
         var measurements = Measurements()
         for round in 1...rounds {
             Report.progress("round \(round) of \(rounds)")
-            let ownResult = try cluster { try MemberChild.ours($0, seeds: $1) }
+            let ownResult = try cluster { try MemberChild.peerCache($0, seeds: $1) }
             let baseline = hasOther ? try cluster { try MemberChild(ChildProcess(other, [$0] + $1)) } : nil
             for kill in 0..<kills {
                 for (name, choose) in [("median", { $0[$0.count / 2] }), ("last", { $0[$0.count - 1] })] as [(String, ([Double]) -> Double)]

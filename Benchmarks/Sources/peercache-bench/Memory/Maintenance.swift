@@ -34,7 +34,7 @@ final class ResidentMemoryMonitor: Sendable {
         var afterFive = 0
     }
     private let state = Mutex(MonitorResult())
-    var seen: MonitorResult { state.withLock { $0 } }
+    var result: MonitorResult { state.withLock { $0 } }
 
     func note(_ seconds: Double, resident: Int, target: Int) {
         state.withLock { state in

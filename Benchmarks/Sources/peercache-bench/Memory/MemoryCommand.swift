@@ -48,7 +48,7 @@ struct MemoryCommand: AsyncParsableCommand {
             let others = try noPeers || !chosenParts.contains(.overhead) ? [] : OtherServer.allCases.compactMap { try $0.overhead(shape) }
             for policy in try chosenPolicies {
                 for part in try chosenParts {
-                    for measurement in try figures(part, policy) {
+                    for measurement in try measure(part, policy) {
                         let name = "memory.\(part.rawValue).\(policy.rawValue).\(measurement.name)"
                         let rivals = part == .overhead ? others : []
                         if rivals.isEmpty { measurements.add(name, measurement.value, measurement.unit) }
@@ -63,14 +63,14 @@ struct MemoryCommand: AsyncParsableCommand {
         Report.write(measurements, asJSON: json)
     }
 
-    private func figures(_ part: MemoryPart, _ policy: StoreSubject.Policy) throws -> [MemoryFigure] {
+    private func measure(_ part: MemoryPart, _ policy: StoreSubject.Policy) throws -> [MemoryMeasurement] {
         let child = try ChildProcess.another(
             [
                 "memory-part", part.rawValue, "--policy", policy.rawValue, "--entries", "\(shape.entries)", "--value-bytes",
                 "\(shape.valueBytes)", "--limit-megabytes", "\(shape.limitMegabytes)", "--sweep-megabytes", "\(shape.sweepMegabytes)",
             ])
         defer { child.stop() }
-        return try JSONDecoder().decode([MemoryFigure].self, from: Data(child.readLine().utf8))
+        return try JSONDecoder().decode([MemoryMeasurement].self, from: Data(child.readLine().utf8))
     }
 }
 
@@ -92,7 +92,7 @@ struct MemoryShape: ParsableArguments {
 }
 
 /// One measurement that a child process reports to ``MemoryCommand``.
-struct MemoryFigure: Codable {
+struct MemoryMeasurement: Codable {
     var name: String
     var value: Double
     var unit: String

@@ -27,7 +27,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
     }
 
     /// Measures the bytes that each entry needs in addition to its key and value.
-    private func overhead(_ policy: StoreSubject.Policy) throws -> [MemoryFigure] {
+    private func overhead(_ policy: StoreSubject.Policy) throws -> [MemoryMeasurement] {
         let value = Workload.value(bytes: shape.valueBytes), payload = Workload.keyBytes + shape.valueBytes
         let before = ResidentMemory.exact()
         let store = try StoreSubject(limit: max(64 << 20, shape.entries * (payload + 400)), policy: policy)
@@ -37,13 +37,13 @@ struct MemoryPartCommand: AsyncParsableCommand {
         guard usage.entries == shape.entries else { throw ValidationError("the store did not retain all entries") }
         func perEntry(_ bytes: Int) -> Double { Double(bytes) / Double(shape.entries) - Double(payload) }
         return [
-            MemoryFigure(name: "counted", value: perEntry(usage.counted), unit: "bytes/entry"),
-            MemoryFigure(name: "rss", value: perEntry(resident), unit: "bytes/entry"),
+            MemoryMeasurement(name: "counted", value: perEntry(usage.counted), unit: "bytes/entry"),
+            MemoryMeasurement(name: "rss", value: perEntry(resident), unit: "bytes/entry"),
         ]
     }
 
     /// Writes new keys with values of varying sizes until the total is 20 times the limit.
-    private func churn(_ policy: StoreSubject.Policy) throws -> [MemoryFigure] {
+    private func churn(_ policy: StoreSubject.Policy) throws -> [MemoryMeasurement] {
         let limit = shape.limitMegabytes << 20, total = limit * 20
         let value = Workload.value(bytes: Self.sizeMax)
         let before = ResidentMemory.exact()
@@ -72,17 +72,17 @@ struct MemoryPartCommand: AsyncParsableCommand {
         }
         let seconds = Double(Clock.nanoseconds - start) / 1e9
         return [
-            MemoryFigure(name: "rssMax", value: Double(residentMax) / Double(limit), unit: "of limit"),
-            MemoryFigure(name: "chargedMin", value: chargedMin, unit: "of limit"),
-            MemoryFigure(name: "notKept", value: Double(failures) / Double(number) * 100, unit: "%"),
-            MemoryFigure(name: "writing", value: Double(written) / seconds / Double(1 << 20), unit: "MiB/s"),
+            MemoryMeasurement(name: "rssMax", value: Double(residentMax) / Double(limit), unit: "of limit"),
+            MemoryMeasurement(name: "chargedMin", value: chargedMin, unit: "of limit"),
+            MemoryMeasurement(name: "notKept", value: Double(failures) / Double(number) * 100, unit: "%"),
+            MemoryMeasurement(name: "writing", value: Double(written) / seconds / Double(1 << 20), unit: "MiB/s"),
         ]
     }
 
     private static let watchSeconds = 10.0
 
     /// Halves the limit under load and monitors the resident memory. A result of ten seconds means that it never reached the target.
-    private func halved(_ policy: StoreSubject.Policy) async throws -> [MemoryFigure] {
+    private func halved(_ policy: StoreSubject.Policy) async throws -> [MemoryMeasurement] {
         let limit = shape.limitMegabytes << 20, value = Workload.value(bytes: shape.valueBytes)
         let before = ResidentMemory.exact()
         let store = try StoreSubject(limit: limit, policy: policy), entries = limit / (Workload.keyBytes + shape.valueBytes)
@@ -122,11 +122,11 @@ struct MemoryPartCommand: AsyncParsableCommand {
             return (1024, 0)
         }
         isOver.set()
-        let observed = watching.seen
+        let observed = watching.result
         return [
-            MemoryFigure(name: "rssBefore", value: full, unit: "of old limit"),
-            MemoryFigure(name: "seconds", value: observed.reached ?? Self.watchSeconds, unit: "s"),
-            MemoryFigure(name: "rssAfter5s", value: Double(observed.afterFive) / Double(limit / 2), unit: "of new limit"),
+            MemoryMeasurement(name: "rssBefore", value: full, unit: "of old limit"),
+            MemoryMeasurement(name: "seconds", value: observed.reached ?? Self.watchSeconds, unit: "s"),
+            MemoryMeasurement(name: "rssAfter5s", value: Double(observed.afterFive) / Double(limit / 2), unit: "of new limit"),
         ]
     }
 }

@@ -42,8 +42,8 @@ struct NearCommand: AsyncParsableCommand {
                 case .object: runs.append(try await ObjectRun(NearPeer(workload, ObjectValue.codec) { ObjectValue(PlainValue($0)) }))
                 }
             }
-            let programs = try options.start([.groupcache, .caffeine], workload, room: keyCount + keyCount / 20)
-            do { try await turns(keyCount, runs, programs, &contest) } catch {
+            let programs = try options.start([.groupcache, .caffeine], workload, capacity: keyCount + keyCount / 20)
+            do { try await runRounds(keyCount, runs, programs, &contest) } catch {
                 for run in runs { await run.stop() }
                 throw error
             }
@@ -53,7 +53,8 @@ struct NearCommand: AsyncParsableCommand {
         contest.report(asJSON: options.json)
     }
 
-    private func turns(_ keyCount: Int, _ runs: [any NearRun], _ programs: [BaselineProgram], _ contest: inout Comparison) async throws {
+    private func runRounds(_ keyCount: Int, _ runs: [any NearRun], _ programs: [BaselineProgram], _ contest: inout Comparison) async throws
+    {
         let others = programs.flatMap { program in
             program.system == .groupcache ? [(program, "view"), (program, "typed")] : [(program, "get")]
         }

@@ -13,7 +13,7 @@ struct ComparisonResult {
     }
 
     /// One result line from ``Report``, or from ``GossipCommand``, whose lines have a target instead of another system's value.
-    struct Figure: Decodable {
+    struct Record: Decodable {
         var metric: String
         var value: Double
         var unit: String
@@ -32,7 +32,7 @@ struct ComparisonResult {
     /// The original lines, including the heading.
     var lines: [String]
     private(set) var machine: Machine?
-    private(set) var figures: [Figure] = []
+    private(set) var records: [Record] = []
 
     /// Parses JSON lines and returns the comparisons in input order.
     static func read(_ text: String, from source: String) throws -> [ComparisonResult] {
@@ -48,8 +48,8 @@ struct ComparisonResult {
             all[all.count - 1].lines.append(String(line))
             if let machine = try? decoder.decode(MachineLine.self, from: data) {
                 all[all.count - 1].machine = machine.machine
-            } else if let measurement = try? decoder.decode(Figure.self, from: data) {
-                all[all.count - 1].figures.append(measurement)
+            } else if let measurement = try? decoder.decode(Record.self, from: data) {
+                all[all.count - 1].records.append(measurement)
             } else {
                 throw ValidationError("\(source), line \(number + 1): expected a heading, a machine description or a result")
             }
@@ -67,7 +67,7 @@ struct ComparisonResult {
 
     private var rows: [[String]] {
         [["metric", "median", "min–max", "unit", "other", "median", "min–max", "ratio", "min–max", "target"]]
-            + figures.map { measurement in
+            + records.map { measurement in
                 [
                     measurement.metric, Report.text(measurement.value), Report.spread(measurement.min, measurement.max), measurement.unit,
                     measurement.peer ?? "",

@@ -9,13 +9,13 @@ enum Headlines {
         /// The system that the result is compared with, or nil if there is no comparison.
         var other: String?
         /// Whether to show a single caller's throughput as the time per operation. redis-benchmark reports latencies only in steps of 8 µs.
-        var isTimeOfOne = false
+        var showsTimePerOperation = false
     }
 
     /// The README has room for only a few rows. The results page has the rest.
     private static let rows = [
         Row(text: "Local read (`peek`)", metric: "near.peek.plain.10000.threads1", other: "Caffeine"),
-        Row(text: "Remote read, one caller", metric: "rpc.get.1.global.throughput", other: "redis GET", isTimeOfOne: true),
+        Row(text: "Remote read, one caller", metric: "rpc.get.1.global.throughput", other: "redis GET", showsTimePerOperation: true),
         Row(text: "Remote reads, 50 callers", metric: "rpc.get.50.global.throughput", other: "redis GET"),
         Row(text: "Values reloaded during a rolling deploy of five instances", metric: "deploy.rolling.loads"),
     ]
@@ -51,16 +51,16 @@ enum Headlines {
 
     private static func table(_ all: [ComparisonResult]) -> String {
         var shown = [["operation", "PeerCache", "compared with", "its result", "ratio"]]
-        let measurements = all.flatMap(\.figures)
+        let measurements = all.flatMap(\.records)
         for row in rows {
             guard let measurement = measurements.first(where: { $0.metric == row.metric && (row.other == nil || $0.peer == row.other) })
             else {
                 continue
             }
-            let own = Shown(measurement.value, measurement.unit, row)
+            let own = DisplayValue(measurement.value, measurement.unit, row)
             var cells = [row.text, own.text, "", "", ""]
             if let other = row.other, let peerValue = measurement.peerValue, peerValue > 0 {
-                let baseline = Shown(peerValue, measurement.unit, row)
+                let baseline = DisplayValue(peerValue, measurement.unit, row)
                 cells[2...] = [other, baseline.text, "\(Report.text(own.value / baseline.value)) times as \(own.isRate ? "many" : "long")"]
             }
             shown.append(cells)
@@ -69,13 +69,13 @@ enum Headlines {
     }
 
     /// A number as the table displays it. The value is rounded too, so that dividing two displayed numbers gives the displayed ratio.
-    private struct Shown {
+    private struct DisplayValue {
         let text: String
         let value: Double
         let isRate: Bool
 
         init(_ measured: Double, _ measuredUnit: String, _ row: Row) {
-            let (number, unit) = row.isTimeOfOne ? (1e6 / measured, "µs") : (measured, measuredUnit)
+            let (number, unit) = row.showsTimePerOperation ? (1e6 / measured, "µs") : (measured, measuredUnit)
             isRate = unit == "1/s"
             let (scale, scaledUnit) =
                 switch unit {

@@ -31,7 +31,7 @@ struct ResultsCommand: ParsableCommand {
         let lines = all.flatMap(\.lines).joined(separator: "\n") + "\n"
         try lines.write(toFile: results, atomically: true, encoding: .utf8)
         let page = (try? String(contentsOfFile: markdown, encoding: .utf8)) ?? ""
-        let preserved = page.range(of: Self.keptHeading).map { "\n" + String(page[$0.lowerBound...]) } ?? ""
+        let preserved = page.range(of: Self.preservedHeading).map { "\n" + String(page[$0.lowerBound...]) } ?? ""
         let text = Self.introduction + all.map(\.markdown).joined(separator: "\n") + preserved
         try text.write(toFile: markdown, atomically: true, encoding: .utf8)
         if let readme { try Headlines.write(all, into: readme) }
@@ -39,7 +39,7 @@ struct ResultsCommand: ParsableCommand {
     }
 
     /// The section that starts with this heading is not generated, so it is preserved.
-    private static let keptHeading = "## Individual measurements"
+    private static let preservedHeading = "## Individual measurements"
 
     private static let introduction = """
         # Results

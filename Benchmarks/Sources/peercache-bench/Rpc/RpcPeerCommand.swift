@@ -26,22 +26,22 @@ struct RpcPeerCommand: AsyncParsableCommand {
         if kind == .copies { for variant in CopiesVariant.all { _ = variant.cache(of: peer) } }
         let running = Task { try await peer.peer.run() }
         while peer.peer.address == nil { try await Task.sleep(for: .milliseconds(5)) }
-        say(peer.peer.address ?? "")
+        printLine(peer.peer.address ?? "")
         if kind == .redis {
             let port = try RedisPort(peer.peer, port: 0, databases: ["redis"])
             Task { try await port.run() }
             while port.address == nil { try await Task.sleep(for: .milliseconds(5)) }
-            say(port.address?.split(separator: ":").last.map(String.init) ?? "")
+            printLine(port.address?.split(separator: ":").last.map(String.init) ?? "")
         }
         for await line in orders {
             let order = try JSONDecoder().decode(RpcLoadRequest.self, from: Data(line.utf8))
-            say(Report.encoded(try await order.load(peer).timed(order.operation, callers: order.callers, round: order.round)))
+            printLine(Report.encoded(try await order.load(peer).timed(order.operation, callers: order.callers, round: order.round)))
         }
         try await running.value
     }
 
     /// Writes a line without `print`, because flushing the C streams would block on the thread that reads standard input.
-    private func say(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+    private func printLine(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 }
 
 /// An instruction for a child peer to run a load against its own cluster. The child replies with ``TimedLatencies``.

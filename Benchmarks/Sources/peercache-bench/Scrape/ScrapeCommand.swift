@@ -50,7 +50,7 @@ struct ScrapeCommand: AsyncParsableCommand {
             let used = try await processor {
                 for _ in 0..<requests {
                     let start = ContinuousClock.now
-                    bytes = try await ask(port, path)
+                    bytes = try await fetch(port, path)
                     measurements.add("scrape.\(path).time", (ContinuousClock.now - start) / .milliseconds(1), "ms")
                     // Wait so that every request is a full one, because the admin page queries the other peers at most once per second.
                     if path == "/" { try await Task.sleep(for: .milliseconds(1100)) }
@@ -76,7 +76,7 @@ struct ScrapeCommand: AsyncParsableCommand {
     }
 
     /// Sends a GET request and returns the size of the response in bytes.
-    private func ask(_ port: Int, _ path: String) async throws -> Int {
+    private func fetch(_ port: Int, _ path: String) async throws -> Int {
         let counter = Counter()
         let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { $0.pipeline.addHandler(counter) }

@@ -77,7 +77,7 @@ struct SizeCommand: AsyncParsableCommand {
             value: ByteBuffer(repeating: 0x78, count: 100), seed: 1)
         try await load.caches[0].fill(load.keys, load.value)
         for _ in 0..<rounds {
-            let result = await load.run(callers: callers, seconds: seconds, says: false)
+            let result = await load.run(callers: callers, seconds: seconds, printsProgress: false)
             guard let gets = result.gets, result.absent == 0, result.failed == 0 else {
                 throw ValidationError("\(result.absent) keys had no value, \(result.failed) gets failed: \(result.failure ?? "")")
             }

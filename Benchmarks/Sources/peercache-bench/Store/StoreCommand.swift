@@ -79,9 +79,9 @@ struct StoreCommand: AsyncParsableCommand {
         let limit = max(64 << 20, keyCount * (Workload.keyBytes + options.valueBytes + 256) * 2)
         let runs = try chosenPolicies.map { try StoreRun($0, limit: limit, workload, valueBytes: options.valueBytes) }
         for run in runs { try run.fill() }
-        let programs = try options.start(BaselineProgram.System.allCases, workload, room: keyCount + keyCount / 20)
+        let programs = try options.start(BaselineProgram.System.allCases, workload, capacity: keyCount + keyCount / 20)
         defer { for program in programs { program.stop() } }
-        try await turns("store.get", keyCount, runs, programs.map { ($0, "get") }, &contest) { $0.get(work: $1) }
+        try await runRounds("store.get", keyCount, runs, programs.map { ($0, "get") }, &contest) { $0.get(work: $1) }
     }
 
     private func set(_ contest: inout Comparison) async throws {
@@ -92,14 +92,14 @@ struct StoreCommand: AsyncParsableCommand {
             try StoreRun(
                 $0, limit: max(2 << 20, capacity * (Workload.keyBytes + options.valueBytes + 64)), workload, valueBytes: options.valueBytes)
         }
-        let programs = try options.start([.fastcache, .caffeine], workload, room: capacity)
+        let programs = try options.start([.fastcache, .caffeine], workload, capacity: capacity)
         defer { for program in programs { program.stop() } }
         for run in runs { try run.fill(mayEvict: true) }
-        try await turns("store.set", setKeys, runs, programs.map { ($0, "set") }, &contest) { $0.set(work: $1) }
+        try await runRounds("store.set", setKeys, runs, programs.map { ($0, "set") }, &contest) { $0.set(work: $1) }
         for run in runs where run.evictions == 0 { throw ValidationError("the sets evicted nothing") }
     }
 
-    private func turns(
+    private func runRounds(
         _ metric: String, _ keyCount: Int, _ runs: [StoreRun], _ others: [(BaselineProgram, String)], _ contest: inout Comparison,
         batch: @escaping @Sendable (StoreRun, Int) -> (operations: Int, misses: Int)
     ) async throws {

@@ -18,11 +18,11 @@ final class BaselineProgram {
     static let folder = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../../Peers/.build").standardized.path
 
     /// Starts the program and waits until it has filled its cache. Returns nil if the program has not been built.
-    /// - Parameter room: The cache's capacity in entries.
-    init?(_ system: System, _ workload: Workload, valueBytes: Int, room: Int) throws {
+    /// - Parameter capacity: The cache's capacity in entries.
+    init?(_ system: System, _ workload: Workload, valueBytes: Int, capacity: Int) throws {
         let isJava = system == .caffeine, folder = Self.folder
         guard FileManager.default.fileExists(atPath: folder + (isJava ? "/CaffeinePeer.class" : "/go-peer")) else { return nil }
-        let arguments = ["\(workload.keyCount)", "\(valueBytes)", "\(room)"] + workload.files
+        let arguments = ["\(workload.keyCount)", "\(valueBytes)", "\(capacity)"] + workload.files
         self.system = system
         process =
             isJava

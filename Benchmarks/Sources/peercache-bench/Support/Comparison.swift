@@ -42,10 +42,10 @@ struct ComparisonOptions: ParsableArguments {
     }
 
     /// Starts and fills the other systems, skipping those that have not been built.
-    func start(_ systems: [BaselineProgram.System], _ workload: Workload, room: Int) throws -> [BaselineProgram] {
+    func start(_ systems: [BaselineProgram.System], _ workload: Workload, capacity: Int) throws -> [BaselineProgram] {
         if noPeers { return [] }
         return try systems.compactMap { system in
-            let program = try BaselineProgram(system, workload, valueBytes: valueBytes, room: room)
+            let program = try BaselineProgram(system, workload, valueBytes: valueBytes, capacity: capacity)
             if program == nil { Report.progress("\(system.rawValue) is not built; skipping the comparison. Run Benchmarks/Peers/build.") }
             return program
         }

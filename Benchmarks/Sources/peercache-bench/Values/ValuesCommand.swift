@@ -52,7 +52,7 @@ struct ValuesCommand: AsyncParsableCommand {
             for round in 1...rounds {
                 Report.progress("values: round \(round) of \(rounds)")
                 for size in sizes { try await measure(size, round, cluster, servers[size], into: &measurements) }
-                if let largest = sizes.last { try await measureBeside(largest, round, cluster, servers[largest], into: &measurements) }
+                if let largest = sizes.last { try await measureUnderLoad(largest, round, cluster, servers[largest], into: &measurements) }
             }
         } catch {
             await cluster.stop()
@@ -82,7 +82,7 @@ struct ValuesCommand: AsyncParsableCommand {
         measurements.add("\(name).p99", own.p99, "µs", against: baseline, \.p99)
     }
 
-    private func measureBeside(
+    private func measureUnderLoad(
         _ size: Int, _ round: Int, _ cluster: RpcCluster, _ redis: RedisRun?, into measurements: inout Measurements
     ) async throws {
         let baseline = try redis.map { BaselineResult(name: "redis GET", load: try measureRedisUnderLoad($0)) }

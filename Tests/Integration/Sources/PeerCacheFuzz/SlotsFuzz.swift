@@ -36,7 +36,7 @@ struct SlotsFuzz {
         replica = ReplicaMachine(me: Self.peers[0])
         voter = VoterMachine(configuration, scheme: scheme, me: Self.peers[0])
         handle(ReplicaMachine.Input.authority(.held))
-        try place(0)
+        try changePlacement(0)
     }
 
     static func run(_ input: FuzzInput) {
@@ -56,7 +56,7 @@ struct SlotsFuzz {
         switch random.next() % 12 {
         case 0, 1, 2: answerReplica(&random, local, other)
         case 3, 4, 5: answerVoter(&random, local, other)
-        case 6: askSeal(&random)
+        case 6: requestSeal(&random)
         case 7:
             let report = PayloadEncoder.reportRequest(drawSlots(&random), isMissed: random.next() % 4 == 0)
             let slots = mutated(report, &random) { try? PayloadDecoder.reportRequest($0) }
@@ -76,11 +76,13 @@ struct SlotsFuzz {
         case 9:
             let read = mutated(PayloadEncoder.pull(drawPull(&random)), &random) { try? PayloadDecoder.pull($0) }
             if let read, let page = local.store.transferBatch(read, now: local.now, name: { _ in PeerStore.name }) {
-                require(page.withUnsafeBytes { try? PayloadDecoder.page($0) { _, _ in } } != nil, "a transfer batch could not be decoded")
+                require(
+                    page.withUnsafeBytes { try? PayloadDecoder.transferBatch($0) { _, _ in } } != nil,
+                    "a transfer batch could not be decoded")
             }
         case 10 where changes < 3:
             changes += 1
-            if (try? place(Int(random.next() % 3))) == nil { fatalError("fuzz: placement") }
+            if (try? changePlacement(Int(random.next() % 3))) == nil { fatalError("fuzz: placement") }
         default: tick()
         }
         local.check()
@@ -88,7 +90,7 @@ struct SlotsFuzz {
         require(replicaCalls.count + voterCalls.count < 4_096, "\(replicaCalls.count) and \(voterCalls.count) calls are pending")
     }
 
-    private mutating func place(_ number: Int) throws {
+    private mutating func changePlacement(_ number: Int) throws {
         let placement = try Self.placements.get()[number]
         let present = placement.members.map(\.id).filter { $0 != Self.peers[0] }
         voterCalls = []  // The new placement makes the pending calls obsolete.
@@ -141,7 +143,7 @@ struct SlotsFuzz {
                 .replace(keepingSince: since), .replaceDiverged(since: since), .merge(since: since), .mergeDiverged(since: since),
             ]
             if random.next() % 8 == 0 {
-                answer = .notHeld
+                answer = .noCopy
             } else if let result = page(pull, modes[Int(random.next() % 4)], &random, local, other) {
                 answer = .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
             }
@@ -165,7 +167,7 @@ struct SlotsFuzz {
         switch request {
         case .seal(let seal):
             var reply = SealResponse(voting: random.next() % 2 == 0 ? seal.slots : drawSlots(&random), lists: drawLists(&random))
-            (reply.founded, reply.founding, reply.empty) = (drawSlots(&random), drawSlots(&random), drawSlots(&random))
+            (reply.previouslyVoted, reply.bootstrapped, reply.empty) = (drawSlots(&random), drawSlots(&random), drawSlots(&random))
             let group = SlotsSince(since: random.next(), slots: drawSlots(&random))
             if random.next() % 2 == 0 { reply.discardTimes = [group] }
             reply.since = random.next() % 4
@@ -180,7 +182,7 @@ struct SlotsFuzz {
         handle(VoterMachine.Input.answered(id, answer))
     }
 
-    private mutating func askSeal(_ random: inout FuzzRandom) {
+    private mutating func requestSeal(_ random: inout FuzzRandom) {
         guard let scheme = Self.scheme else { return }
         let (slots, lists) = (drawSlots(&random), drawLists(&random))
         let seal = Seal(placement: 0, slots: slots, lists: lists, since: random.next() % 4, isQuery: random.next() % 4 == 0)
@@ -206,7 +208,7 @@ struct SlotsFuzz {
             let modes = Dictionary(requested.slots.map { ($0, mode) }) { first, _ in first }
             return try? local.store.apply(batch: page, request: requested, modes: modes, isReloadable: { _ in false }, context)
         }
-        for watermark in result?.watermarks ?? [] { local.store.raiseFloor(watermark) }
+        for watermark in result?.watermarks ?? [] { local.store.raiseWatermark(watermark) }
         return result
     }
 
@@ -285,7 +287,7 @@ struct SlotsFuzz {
 
         var context: BatchContext {
             BatchContext(
-                cache: { $0.elementsEqual(Self.name) ? cache : nil }, holds: { slots.contains($1) }, hash: { Self.hash($1) },
+                cache: { $0.elementsEqual(Self.name) ? cache : nil }, isReplica: { slots.contains($1) }, hash: { Self.hash($1) },
                 accepts: { Self.accepts($0) }, now: now, dropsUnknown: true)
         }
 

@@ -12,7 +12,7 @@ final class ChaosProxy: Sendable {
         var channels: [any Channel] = []
         var target = 0
         var delayMaxMilliseconds: Int64 = 30
-        var heldUntil = NIODeadline.uptimeNanoseconds(0)
+        var delayedUntil = NIODeadline.uptimeNanoseconds(0)
     }
 
     private let state: Lock<State>
@@ -47,13 +47,13 @@ final class ChaosProxy: Sendable {
     func halfClose() { state.withLock { $0.channels.randomElement(using: &$0.random) }?.close(mode: .output, promise: nil) }
 
     /// Holds back all traffic that arrives during the given time.
-    func hold(milliseconds: Int64) { state.withLock { $0.heldUntil = .now() + .milliseconds(milliseconds) } }
+    func hold(milliseconds: Int64) { state.withLock { $0.delayedUntil = .now() + .milliseconds(milliseconds) } }
 
     /// Stops delaying and holding back traffic.
     func stopFaults() {
         state.withLock {
             $0.delayMaxMilliseconds = 0
-            $0.heldUntil = .uptimeNanoseconds(0)
+            $0.delayedUntil = .uptimeNanoseconds(0)
         }
     }
 
@@ -77,7 +77,7 @@ final class ChaosProxy: Sendable {
     /// Returns the time at which to forward data that has just arrived.
     fileprivate func due() -> NIODeadline {
         state.withLock {
-            max($0.heldUntil, .now() + .microseconds(Int64.random(in: 0...$0.delayMaxMilliseconds * 1_000, using: &$0.random)))
+            max($0.delayedUntil, .now() + .microseconds(Int64.random(in: 0...$0.delayMaxMilliseconds * 1_000, using: &$0.random)))
         }
     }
 }

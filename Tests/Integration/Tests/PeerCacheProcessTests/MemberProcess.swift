@@ -22,7 +22,7 @@ final class MemberProcess: @unchecked Sendable {
 
     /// The commands that are waiting for a response.
     private struct PendingCommands {
-        var asked = 0
+        var sentCount = 0
         var open: [String: CheckedContinuation<[String]?, Never>] = [:]
         var isOver = false
     }
@@ -88,8 +88,8 @@ final class MemberProcess: @unchecked Sendable {
         await withCheckedContinuation { continuation in
             let id = pendingCommands.withLock { questions -> String? in
                 if questions.isOver { return nil }
-                questions.asked += 1
-                let id = "#\(questions.asked)"
+                questions.sentCount += 1
+                let id = "#\(questions.sentCount)"
                 questions.open[id] = continuation
                 return id
             }

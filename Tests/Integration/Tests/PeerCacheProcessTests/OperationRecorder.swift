@@ -19,7 +19,7 @@ final class OperationRecorder: Sendable {
     /// The recorded history of each key.
     var all: [String: RegisterHistory] { histories.withLock(\.self) }
 
-    /// The keys that were never removed, but for which a `get` missed after a `set` had completed. Call ``forgetMisses()`` before making
+    /// The keys that were never removed, but for which a `get` missed after a `set` had completed. Call ``clearMisses()`` before making
     /// the reads that this should check.
     var lost: [String] {
         let misses = misses.withLock { $0 }
@@ -31,7 +31,7 @@ final class OperationRecorder: Sendable {
     }
 
     /// Discards the recorded misses. During faults, a miss may only mean that too few voters responded in time.
-    func forgetMisses() { misses.withLock { $0 = [:] } }
+    func clearMisses() { misses.withLock { $0 = [:] } }
 
     /// Formats a key's history for a failure message. Times are in milliseconds since 1970, to match the members' output.
     func formattedHistory(of key: String) -> String {

@@ -29,7 +29,7 @@ struct RecordedHistoryTests {
             }
             #expect(cluster.crashed == [])
             try await cluster.awaitVotes()
-            recorder.forgetMisses()
+            recorder.clearMisses()
             // Check that no stale value reappears and that new writes are readable, so that a cache that always misses cannot pass.
             for (number, key) in recorder.all.keys.sorted().enumerated() { await readEverywhere(key, number, cluster, recorder) }
             for number in 0..<10 {

@@ -54,7 +54,7 @@ final class UpgradeLoad: Sendable {
         return (counts.sorted { $0.key < $1.key }.map { "\($0.value) \($0.key)" } + times).joined(separator: ", ")
     }
 
-    private func ask(_ command: String, _ kind: Kind, at member: MemberProcess) async -> [String]? {
+    private func execute(_ command: String, _ kind: Kind, at member: MemberProcess) async -> [String]? {
         let begin = ContinuousClock.now, answer = await member.execute(command), elapsed = ContinuousClock.now - begin
         state.withLock { $0.longest[kind] = max($0.longest[kind] ?? .zero, elapsed) }
         return answer
@@ -118,7 +118,7 @@ final class UpgradeLoad: Sendable {
             if isRemoval { state.histories[key]?.lastRemoval = number }
             return number
         }
-        let answer = await ask(isRemoval ? "remove \(key)" : "set \(key) \(number)", kind, at: member)
+        let answer = await execute(isRemoval ? "remove \(key)" : "set \(key) \(number)", kind, at: member)
         count(isRemoval ? "removals" : "writes", kind)
         guard answer == ["ok"] else {
             return fault("\(isRemoval ? "removal" : "write") \(number) of \(key) at \(member.name): \(answer ?? [])")
@@ -143,7 +143,7 @@ final class UpgradeLoad: Sendable {
     private func read(_ key: String, _ kind: Kind, at member: MemberProcess) async -> Int? {
         let begin = ContinuousClock.now - kind.lag
         let oldest = state.withLock { $0.histories[key]?.completed.last { $0.at <= begin }?.number ?? 0 }
-        let answer = await ask("get \(key)", kind, at: member)
+        let answer = await execute("get \(key)", kind, at: member)
         if answer == ["miss"] {
             count("misses", kind)
             let lastRemoval = state.withLock { $0.histories[key]?.lastRemoval ?? 0 }

@@ -14,7 +14,7 @@ final class VersionedSource: Sendable {
         var current: [Int]
         /// The latest acknowledged version of each key. A read that starts now must not return an older one.
         var confirmed: [Int]
-        var figures = Statistics()
+        var statistics = Statistics()
         /// Descriptions of stale reads and thrown errors.
         var mistakes: [String] = []
         var isOver = false
@@ -30,7 +30,7 @@ final class VersionedSource: Sendable {
 
     func load(_ key: Int) -> String {
         state.withLock { state in
-            state.figures.loads += 1
+            state.statistics.loads += 1
             return "\(state.current[key]) \(Self.filler)"
         }
     }
@@ -52,7 +52,7 @@ final class VersionedSource: Sendable {
                 let value = try await cache.get(key), elapsed = ContinuousClock.now - start
                 let version = value.flatMap { Int($0.prefix { $0 != " " }) } ?? -1
                 state.withLock { state in
-                    state.figures.reads.append(elapsed)
+                    state.statistics.reads.append(elapsed)
                     if version < oldest {
                         state.mistakes.append("key \(key): version \(version) was read after \(oldest) was acknowledged")
                     }
@@ -74,7 +74,7 @@ final class VersionedSource: Sendable {
                 let elapsed = ContinuousClock.now - start
                 state.withLock { state in
                     state.confirmed[key] = version
-                    state.figures.writes.append(elapsed)
+                    state.statistics.writes.append(elapsed)
                 }
             } catch { state.withLock { $0.mistakes.append("write: \(error)") } }
             try? await Task.sleep(for: .milliseconds(1))
@@ -86,8 +86,8 @@ final class VersionedSource: Sendable {
     /// Returns the figures that were collected since the previous call.
     func takeStatistics() -> Statistics {
         state.withLock { state in
-            defer { state.figures = Statistics() }
-            return state.figures
+            defer { state.statistics = Statistics() }
+            return state.statistics
         }
     }
 

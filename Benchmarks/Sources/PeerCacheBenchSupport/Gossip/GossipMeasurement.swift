@@ -1,5 +1,5 @@
 /// One failure detection measurement together with its target.
-public struct GossipFigure: Sendable {
+public struct GossipMeasurement: Sendable {
     /// The dotted name of the measurement, which consists of the table, the cluster size, the loss rate and the measured quantity.
     public var metric: String
     /// The measured value.
@@ -11,7 +11,7 @@ public struct GossipFigure: Sendable {
     /// A description of the sample size, such as the number of crashes, runs or hours.
     public var basis: String
     /// Whether the value meets the target, or nil if there is no target.
-    public var isMet: Bool? { bar.map { value <= $0 } }
+    public var meetsTarget: Bool? { bar.map { value <= $0 } }
 
     init(_ metric: String, _ value: Double, _ unit: String, bar: Double? = nil, basis: String) {
         self.metric = metric

@@ -4,7 +4,7 @@ import WireSamples
 import PeerCacheTestTraits
 
 /// Checks that the simulated streams match measurements on Linux to within 5 percentage points.
-@Suite(.parallel) struct StreamFiguresTests {
+@Suite(.parallel) struct StreamStatisticsTests {
     private static let seed = Seeds.chosen(1...1)[0]
 
     private func expect(_ measured: Int, near percent: Double, _ what: String) {

@@ -1,14 +1,14 @@
 internal import SharedSimulation
 
 /// Measures failure detection in the simulator and compares each result with its target. The `gossip` command runs it.
-public enum GossipBars {
+public enum GossipBenchmark {
     /// An independent unit of work that can run in parallel with the others.
-    typealias Cell = @Sendable () -> [GossipFigure]
+    typealias Cell = @Sendable () -> [GossipMeasurement]
 
     /// Runs the selected tables and reports the results in order, each as soon as all earlier cells have finished. The results are
     /// determined by the options alone, except for those measured in wall-clock time.
     /// - Parameter threads: The number of cells that run concurrently.
-    public static func run(_ options: GossipOptions, threads: Int = 1, _ report: (GossipFigure) -> Void) async {
+    public static func run(_ options: GossipOptions, threads: Int = 1, _ report: (GossipMeasurement) -> Void) async {
         var cells: [Cell] = []
         for table in options.tables {
             switch table {
@@ -18,9 +18,9 @@ public enum GossipBars {
             case .random: cells += randomCells(options)
             }
         }
-        await withTaskGroup(of: (Int, [GossipFigure]).self) { group in
-            var done: [Int: [GossipFigure]] = [:], started = 0, reported = 0
-            let start = { (group: inout TaskGroup<(Int, [GossipFigure])>) in
+        await withTaskGroup(of: (Int, [GossipMeasurement]).self) { group in
+            var done: [Int: [GossipMeasurement]] = [:], started = 0, reported = 0
+            let start = { (group: inout TaskGroup<(Int, [GossipMeasurement])>) in
                 guard started < cells.count else { return }
                 let number = started, cell = cells[number]
                 started += 1
@@ -46,7 +46,7 @@ public enum GossipBars {
                 let end = min(begin + 49, last)
                 let failed = (begin...end).filter { !SimulatedCluster(.random(seed: $0), seed: $0).run().isEmpty }
                 let basis = failed.isEmpty ? "seeds \(begin)…\(end)" : "PEERCACHE_SEED=\(failed)"
-                return [GossipFigure("random.\(begin).failed", Double(failed.count), "runs", bar: 0, basis: basis)]
+                return [GossipMeasurement("random.\(begin).failed", Double(failed.count), "runs", bar: 0, basis: basis)]
             }
         }
     }
