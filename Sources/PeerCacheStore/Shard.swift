@@ -94,7 +94,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     enum DropReason { case evicted, expired, due, collected, cleared, discarded, requested }
 
     /// Removes an entry that is not being replaced, and raises the eviction watermark to its stamp. Use this for every removal except those
-    /// that must leave the watermark unchanged, such as ``forget(_:)``.
+    /// that must leave the watermark unchanged, such as ``discard(_:)``.
     mutating func drop(_ handle: UInt32, _ reason: DropReason) {
         let entry = entries[handle]
         // This must match what ``guardStamp(_:_:)`` returned while the entry existed.

@@ -38,7 +38,7 @@ extension UntypedCache {
     /// Returns the entry's remaining TTL, rounded down, or `nil` if it does not expire.
     package func millisecondsLeft(_ info: EntryInfo) -> UInt64? { cluster.millisecondsLeft(info.withoutStaleWindow(staleWindow).expiry) }
 
-    /// Like ``held(_:)`` for a large value, which is copied once, directly into its final buffer.
+    /// Like ``storedValue(_:)`` for a large value, which is copied once, directly into its final buffer.
     /// - Parameter byteCount: The size of the value when it was last seen.
     func storedLargeValue(_ key: HashedKey, byteCount: Int, orExpired: Bool = false) -> FoundValue? {
         var byteCount = byteCount
