@@ -70,7 +70,7 @@ package final class Cluster: Sendable {
             return .unanswered(.unreachable)
         }
         let now = ClusterClock.monotonicNanoseconds, timeout = limit.timeout(at: now)
-        // The remaining keys of an overdue call would otherwise each wait for an unresponsive peer.
+        // Fail fast once the deadline has passed. Otherwise, each remaining key of a batch would wait for an unresponsive peer.
         let failsIfUnresponsive = failsIfUnresponsive || now >= limit.deadline
         let mustSend = if case .replicate = message.request { true } else { false }
         var measured = MeasuredCall(connection, startedAt: now, cluster: name)
@@ -111,7 +111,7 @@ package final class Cluster: Sendable {
 
     // MARK: Connections
 
-    /// Connects to any of the peers that are not connected yet. Observers need this because they open most connections on demand.
+    /// Opens any missing connections to `peers`. Observers need this because they open most connections on demand.
     package func connectIfNeeded(_ peers: [PeerID]) async {
         let missing = peers.filter { !isConnected(to: $0) }
         for peer in missing { lifecycle.transport?.connect(to: peer) }

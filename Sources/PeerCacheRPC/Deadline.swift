@@ -1,6 +1,6 @@
 /// The time by which a call must finish, including all of its retries.
 package struct Deadline: Sendable {
-    /// The deadline of the enclosing call, if the current task is running one operation of a call that consists of several.
+    /// The deadline of the enclosing multi-operation call, such as a batch write, or `.max` outside such a call.
     @TaskLocal private static var enclosing = Int64.max
 
     /// The deadline, in monotonic nanoseconds.
@@ -29,7 +29,7 @@ package struct Deadline: Sendable {
 
 /// The timeout of a single request. If the call has a deadline, the remaining time is computed when the request is sent.
 package struct RequestTimeout: Sendable {
-    /// The minimum timeout for a call's last request. A write that timed out immediately would be needlessly indeterminate.
+    /// The minimum timeout of a request near the deadline. Without it, a write could time out at once and leave its outcome unknown.
     private static let minimumNanoseconds: Int64 = 250_000_000
 
     /// The timeout in nanoseconds, unless the deadline comes first.

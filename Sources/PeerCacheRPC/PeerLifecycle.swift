@@ -5,9 +5,9 @@ package final class PeerLifecycle: Sendable {
         case idle
         /// `run()` has been called, or the peer is restarting with a new ID, and it is not listening yet.
         case starting
-        /// The peer is listening, but is still discovering or placing other peers. An observer is in this phase while it knows of no peer
-        /// that holds slots. Operations wait, because the other peers would not see their writes. They share a single `requestTimeout`,
-        /// which ends at `deadline` (in monotonic nanoseconds, or `nil` if no operation has waited yet).
+        /// The peer is listening, but is still discovering other peers (for an observer: any peer that holds slots). Operations wait,
+        /// because other peers would not see their writes. All waiting operations time out together at `deadline`, in monotonic
+        /// nanoseconds. It is `nil` until the first operation waits, and is then one `requestTimeout` away.
         case discovering(PeerTransport, deadline: Int64?)
         /// The peer has joined its cluster.
         case running(PeerTransport)
@@ -63,8 +63,8 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    /// Whether the peer has joined, so that its responses as an owner can be trusted. Until its placement includes the peers that it has
-    /// discovered or been contacted by, it considers itself the owner of every key but has no data.
+    /// Whether the peer has joined, which means that its placement includes all peers that it has discovered or been contacted by. Before
+    /// that, its responses cannot be trusted, because it considers itself the owner of every key but has no data.
     package var hasJoined: Bool {
         if isOpen.load(ordering: .acquiring) { return true }
         return switch currentPhase {

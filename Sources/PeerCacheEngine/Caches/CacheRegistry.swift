@@ -3,7 +3,7 @@ package final class CacheRegistry: Sendable {
     private struct State {
         var all: [UntypedCache] = []
         var byIndex: [CacheIndex: UntypedCache] = [:]
-        /// Includes the caches whose registration has failed.
+        /// All caches by name, including those whose registration has failed.
         var byName: [String: UntypedCache] = [:]
         /// The valid caches by the public hash of their name, for requests that carry the name as bytes.
         var byHash: [UInt64: UntypedCache] = [:]
@@ -27,9 +27,9 @@ package final class CacheRegistry: Sendable {
     package var firstError: (any Error)? { state.withLock { $0.firstError } }
     /// The valid caches, in the order of their registration.
     package var all: [UntypedCache] { state.withLock { $0.all } }
-    /// Use this only for lookups, because its order is not deterministic.
+    /// The caches by their index in the store. Use this only for lookups, because its order is not deterministic.
     package var byIndex: [CacheIndex: UntypedCache] { state.withLock { $0.byIndex } }
-    /// Includes replaced registrations, whose loads may still be running, and the handles that have outlived their peer.
+    /// The valid caches, plus those still referenced after being replaced (their loads may be running) or after their peer was released.
     package var inUse: [UntypedCache] { state.withLock { $0.all + $0.released.compactMap(\.cache) } }
 
     package subscript(name: String) -> UntypedCache? { state.withLock { $0.byName[name] } }
@@ -42,9 +42,9 @@ package final class CacheRegistry: Sendable {
 
     package func recordError(_ problem: any Error) { state.withLock { $0.firstError = $0.firstError ?? problem } }
 
-    /// Returns the cache with this name if its types match, and otherwise adds one. A cache without types, or one that only other peers
-    /// have registered, is replaced.
-    /// - Parameter make: Creates the cache under the registry's lock. It gets the error of a registration that conflicts with an earlier one.
+    /// Returns the cache with this name if its types match, and otherwise adds a new cache. The new cache replaces an existing one that is
+    /// untyped or that only other peers have registered.
+    /// - Parameter make: Creates the cache under the registry's lock. It receives an error if the registration conflicts with another.
     package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
             let isSame = state.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true

@@ -31,8 +31,8 @@ extension UntypedCache {
         for listing in listings { page.add(listing, secret) }
         let incomplete = page.incompleteSlots
         if !incomplete.isEmpty {
-            // Some slots are being transferred, and a former replica keeps such a slot until the new one is complete. Two passes therefore
-            // find every key: either the former replica lists it in the first pass, or the new one does in the second.
+            // Some slots are being transferred, and the old replica keeps each slot until the new replica has all of it. Two passes
+            // therefore find every key: the old replica lists it in the first pass, or the new replica in the second.
             for _ in 0..<2 {
                 guard let more = try await queryMembers(WireListing(next: cursor, slots: incomplete), routing, deadline, maxUnresponsive: 0)
                 else {
@@ -44,7 +44,7 @@ extension UntypedCache {
         let next = page.next, end = next < BucketIndex.count ? next : nil
         var keys: [[UInt8]] = [], open: [HashedKey] = []
         for (key, counted) in page.keys where BucketIndex(hash: counted.hash).index < next {
-            // This many voters may have missed the key's removal, so the key must be verified with a quorum read.
+            // If only a few voters listed the key, they may all have missed its removal, so verify it with a quorum read.
             if let scheme, counted.count <= scheme.copies - scheme.ackedBy {
                 open.append(HashedKey(bytes: key, hash: counted.hash))
             } else {

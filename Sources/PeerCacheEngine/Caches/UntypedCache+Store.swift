@@ -87,7 +87,7 @@ extension UntypedCache {
             store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, mint: mint)
         case .tombstone(let version):
             store.remove(id, key.bytes.bytes, version: version, keep: cluster.tombstoneExpiry(), now: now, mint: mint)
-        // This is not expected here, because only loads produce an absence, and they already have a stamp.
+        // An absence is not expected here. Only loads produce absences, and they store them with `apply`, under an existing stamp.
         case .absence: store.remove(id, key.bytes.bytes, keep: cluster.tombstoneExpiry(), now: now, mint: mint)
         }
     }
@@ -95,7 +95,7 @@ extension UntypedCache {
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = id(key.hash), now = cluster.clock.tick()
-        // A value that is read back from the tier is stored as a fill too, but it has no data source.
+        // Skip caches with a backing store, whose read-through values are also stored as fills although no loader produced them.
         if case .value(_, _, .fill, _) = content, backingStore == nil, !hasStoredLoadedValue.load(ordering: .relaxed) {
             hasStoredLoadedValue.store(true, ordering: .relaxed)
         }
@@ -145,7 +145,7 @@ extension UntypedCache {
     }
 
     /// Returns the stamp below which a write invalidates near-cache entries. In a versioned cache, a write can replace an entry that has a
-    /// higher stamp. The eviction watermark then covers that entry.
+    /// higher stamp, so the result also takes the eviction watermark into account, which covers the replaced entry.
     package func nearLimit(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
         types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
     }

@@ -24,7 +24,7 @@ package final class UntypedCache: Sendable {
     package let loader: ErasedLoader?
     /// The error that every operation throws if the cache's registration was invalid.
     package let failure: (any Error)?
-    /// Whether the near cache is used. It is off after a failed registration, because the entries under that index have another type.
+    /// Whether the near cache is used. It is off after a failed registration, because existing entries may have a different value type.
     package let usesNear: Bool
     /// Whether values are mutable objects, in which case each reader gets its own instance.
     package let copiesObjects: Bool
@@ -36,7 +36,7 @@ package final class UntypedCache: Sendable {
     package let metrics: CacheMetrics
     package let history = ReadHistory()
     let sampler: NearSampler
-    /// The stale window: the number of ticks for which a value is kept after it expires.
+    /// The stale window: how long a value is kept after it expires, in store ticks of 64 ms.
     package let staleWindow: UInt32
     /// The point in a value's lifetime after which a read triggers a refresh, or `nil` if values are not refreshed.
     let refreshPoint: RefreshPoint?
@@ -54,7 +54,7 @@ package final class UntypedCache: Sendable {
     private let hidesKeys = Atomic(false), throwsUnanswered = Atomic(false)
     package var keysAreSecret: Bool { hidesKeys.load(ordering: .relaxed) }
     package var throwsIfUnreachable: Bool { throwsUnanswered.load(ordering: .relaxed) }
-    /// `loads` coalesces the loads of keys that this peer owns. `fallbackLoads` coalesces those that serve only local callers.
+    /// `loads` coalesces the loads of keys that this peer owns. `fallbackLoads` coalesces loads whose results go only to local callers.
     package let loads: SingleFlight, fallbackLoads: SingleFlight
     /// Orders competing updates of keys that this peer owns.
     package let updateQueue = UpdateQueue()
@@ -96,8 +96,8 @@ package final class UntypedCache: Sendable {
         adopt(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
     }
 
-    /// Enables the options that protect sessions. These are the only options that an untyped registration can change on an existing cache,
-    /// even if that cache was announced by another peer.
+    /// Enables the two options that session stores need for safety. An untyped registration can enable them on any existing cache, even a
+    /// cache that another peer announced, but it cannot change other options.
     package func adopt(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
         if keysAreSecret {
             hidesKeys.store(true, ordering: .relaxed)

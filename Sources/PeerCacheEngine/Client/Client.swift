@@ -227,7 +227,7 @@ extension PrimaryBackupCache {
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, callerCanLoad: Bool, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
         let loader: Request.Loader = callerCanLoad ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
-        // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
+        // Even an owner without a loader may be waiting for a `getOrLoad`, so apply the deadline only if the owner is unresponsive.
         var callTimeout = cache.remoteLoadTimeout
         if loader == .owner { callTimeout.silenceDeadline = deadline.nanoseconds }
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
@@ -249,7 +249,7 @@ extension PrimaryBackupCache {
         }
     }
 
-    /// Reads a key with the first half of an update, because owners of all versions serve that request without loading.
+    /// Reads a key with a `readForUpdate` request, because owners of all versions serve that request without loading.
     package func readCached(_ key: HashedKey) async throws -> FoundValue? {
         try await client.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
             step, routing, deadline -> KeyClient.Attempt<FoundValue?> in
@@ -283,7 +283,7 @@ extension PrimaryBackupCache {
         case .noLoader: return .done(nil)  // The owner does not know the cache, so it has stored nothing.
         case .rejected(.overtaken): return .failed(.conflict)
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
-        case .rejected(.shuttingDown): return .failed(.refused(isAgreed: true))  // It will soon have a successor.
+        case .rejected(.shuttingDown): return .failed(.refused(isAgreed: true))  // The owner will soon have a successor.
         case let response: return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }
     }
@@ -431,7 +431,7 @@ extension PrimaryBackupCache {
 
     /// Returns the failed attempt for a key that this peer owns but cannot serve right now.
     ///
-    /// A takeover or a short lapse of the lease is worth waiting for. A peer that has not joined yet has already waited in `prepare`.
+    /// The caller retries during a takeover or a lease lapse. Before this peer has joined it does not, because `prepare` already waited.
     func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
         guard cache.replicator.lease.hasLapsed else {

@@ -1,5 +1,5 @@
-/// Records this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner crashes or is
-/// partitioned first, ``PendingRemovals`` has its successor drop the older entry. The write may then be lost, but no older value returns.
+/// Records this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner fails first,
+/// ``PendingRemovals`` makes the new owner drop the key's older entry. The write may be lost, but the old value cannot reappear.
 package final class WriteJournal: Sendable {
     private struct State {
         var journal: CallerJournal
@@ -35,7 +35,7 @@ package final class WriteJournal: Sendable {
         if !state.withLock({ $0.journal.record(entry, at: owner) }) { cluster.counters.add(.journalOverflows) }
     }
 
-    /// Empties the journal after the clock has moved backwards. The earlier writes never reached other peers.
+    /// Empties the journal after the clock has moved backwards. Writes from before that clock change never reached other peers.
     package func startOver() {
         state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } }
     }

@@ -125,7 +125,7 @@ extension UntypedCache {
         return unwritten
     }
 
-    /// Waits until the replicas have received all earlier writes. Returns `false` if one is slow, which then gets them later.
+    /// Waits until the replicas have received all earlier writes. Returns `false` if a replica is slow. It still gets the writes later.
     private func waitForReplicas(_ replicaIDs: [PeerID]) async -> Bool {
         await withTaskGroup(of: Bool.self) { [cluster] group in
             for replica in replicaIDs {

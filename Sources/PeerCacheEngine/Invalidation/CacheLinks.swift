@@ -10,7 +10,7 @@ package final class CacheLinks: Sendable {
     }
 
     private struct State {
-        /// The links by the name of the new cache. Only known caches have one, which bounds the table.
+        /// The links by the name of the new cache. The table is bounded, because only caches that this peer knows have an entry.
         var links: [String: Link] = [:]
         /// The caches in which this process has invalidated anything.
         var invalidated: Set<CacheIndex> = []
@@ -44,7 +44,7 @@ package final class CacheLinks: Sendable {
 
     /// Activates the links whose two caches are both known. Called every 100 ms, and before each invalidation.
     ///
-    /// The earlier invalidations of this process have not reached the other cache of such a link, so that cache is emptied once.
+    /// If this process invalidated entries in one cache before the link was active, the other cache missed that and is emptied once.
     func activateLinks() {
         for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
             guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil

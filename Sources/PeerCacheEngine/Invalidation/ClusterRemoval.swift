@@ -10,7 +10,7 @@ struct ClusterRemoval: Sendable {
         let placement: UInt64
         /// The members other than the caller.
         let members: [MemberRecord]
-        /// In monotonic nanoseconds.
+        /// The deadline in monotonic nanoseconds.
         let deadline: Int64
 
         /// Sends one request of this attempt, and returns whether the member acknowledged it before the deadline.
@@ -26,7 +26,7 @@ struct ClusterRemoval: Sendable {
     /// The cache's own cluster, or that of another region.
     let cluster: Cluster
     let cache: UntypedCache
-    /// In monotonic nanoseconds.
+    /// The deadline for all rounds, in monotonic nanoseconds.
     let deadline: Int64
     let applyLocally: @Sendable (Attempt) async -> Void
     /// Sends the removal to one member, and returns whether the member acknowledged it.

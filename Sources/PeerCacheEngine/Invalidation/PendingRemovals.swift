@@ -27,7 +27,7 @@ package final class PendingRemovals: Sendable {
     }
 
     private struct State {
-        /// The pending items, each with the sequence number of its latest request. An attempt that began earlier does not complete it.
+        /// The pending items, each with the sequence number of its latest request. Only an attempt begun after that request completes it.
         var items: [Item: UInt64] = [:]
         /// The retry queue. `next` is consumed from its end, and then refilled from `later`. Both may contain completed items.
         var next: [Item] = [], later: [Item] = []
@@ -139,7 +139,7 @@ package final class PendingRemovals: Sendable {
 
     /// Starts retrying the pending removals. Called every 100 ms.
     package func tick() {
-        // An item that fails at once is queued again at once, so the loop needs its own bound.
+        // Bound the loop, because a removal that fails immediately is requeued immediately, so the queue might never be empty.
         for _ in 0..<Self.runningMax {
             guard let first = next() else { return }
             let isStarted = cluster.tasks.start {

@@ -1,7 +1,7 @@
 /// The keys that this process has invalidated most recently, with the stamps of their removals.
 ///
-/// The key's owner rejects stale values by itself. This table covers the reads that the owner does not answer: those that share a local load,
-/// and those that reach a replica which has not received the removal. It has a fixed size, and a key replaces an earlier one in the same slot.
+/// A key's owner rejects stale values by itself. This table protects reads that bypass the owner by sharing a local load or by reaching a
+/// replica that missed the removal. The table has a fixed size, so a new key overwrites any earlier key at the same position.
 package final class RecentInvalidations: Sendable {
     package struct Entry: Sendable {
         package var stamp = Stamp.zero
@@ -26,7 +26,7 @@ package final class RecentInvalidations: Sendable {
     package func record(_ hash: UInt64, _ entry: Entry) {
         let slot = Self.slot(hash)
         entries.withLock { entries in
-            // The stamp of a slot never decreases, because `loadFence` must cover the keys that were replaced.
+            // Never lower an entry's stamp, because `loadFence` must also cover the keys that were overwritten at this position.
             guard entry.stamp > entries[slot].stamp else { return }
             entries[slot] = entry
             hashes.words[slot].store(hash, ordering: .releasing)

@@ -1,10 +1,10 @@
-/// Forwards tag removals to the peers that the caller does not contact because they are joining, leaving or believed dead.
+/// Forwards tag removals to peers that are joining, leaving or believed dead, because the caller of a removal does not contact them.
 ///
-/// A new connection starts with the recent records of the ``TagRemovalLog``. After that, every removal that is not addressed to the peer is
-/// forwarded to it. Messages on a connection keep their order, so a peer knows all removals of another peer before it takes over a slot
-/// from it. The handoff of slots therefore does not have to deal with tags.
+/// Each new connection first receives the recent records of the ``TagRemovalLog`` (a *catch-up*), and then every removal that its peer
+/// would otherwise miss. Messages on a connection keep their order, so a slot's new owner has all of the previous owner's removals before
+/// it takes over the slot. The handoff of slots therefore does not have to deal with tags.
 final class TagRemovalForwarder: Sendable {
-    /// A legacy peer needs one request for each record, so it only gets this many of the latest ones for each cache.
+    /// The number of recent records per cache to send to a peer with the legacy tag format, which needs one request for each record.
     private static let legacyCatchUpMax = 1024
 
     private struct Link {
@@ -38,7 +38,7 @@ final class TagRemovalForwarder: Sendable {
     /// Starts forwarding to a connection. Repeated calls for the same connection have no effect.
     func opened(_ connection: PeerConnection) {
         guard connection.role == .peer, !cluster.isObserver else { return }
-        // The link is added before the log is read, so that a concurrent removal is sent in at least one of the two ways.
+        // Add the link before reading the log, so that a concurrent removal is either forwarded or included in the catch-up.
         let isNew = state.withLock { state in
             guard state.links[connection.id] == nil else { return false }
             state.links[connection.id] = Link(connection: connection)
@@ -101,7 +101,7 @@ final class TagRemovalForwarder: Sendable {
     private func catchUp(_ connection: PeerConnection) {
         let absence = state.withLock { $0.absences[connection.peer] }, isLegacy = connection.record.hasLegacyTags
         if isLegacy, absence == nil { return }
-        // Include removals from up to one tombstone lifetime before the peer started, to protect it from a third peer's stale values.
+        // Go back to one tombstone lifetime before the other peer started, so that it can reject stale values from other members.
         let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
         let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
         for cache in caches.all {

@@ -39,9 +39,9 @@ extension UntypedCache {
     }
 }
 
-/// A snapshot of the local invalidations that had returned when a read began. The read must not return a value that they removed.
+/// A snapshot of the local `invalidate` calls that had completed when a read began. The read must not return a value that they removed.
 ///
-/// The fence is taken before the read, because a pending invalidation may be acknowledged while a stale response is still in flight.
+/// The snapshot is taken before the read, because a pending invalidation may be acknowledged while a stale response is still in flight.
 package struct InvalidationFence {
     /// Values of the key with a lower stamp are stale.
     fileprivate let keyStamp: Stamp
@@ -63,12 +63,12 @@ extension UntypedCache {
         if found.source == .own, votes == nil, cluster.routing.isOwned(key.hash) { return false }
         // A legacy owner does not report the tags of a value that it has just loaded.
         if found.tags.isEmpty { return loader != nil && cluster.hasLegacyTagMembers }
-        // A removal that has left the queue in the meantime is in the log.
+        // Check the tag log too, because a removal moves there from the pending queue once it is acknowledged.
         return pendingRemovals.covers(found.tags, in: index)
             || store.tagLog.isRemoved(found.tags, in: index, clock: found.stamp.clock)
     }
 
-    /// Describes a load in this process that a read may share only if it began after the invalidations that the read must see.
+    /// Describes a local load for a read. The read may share a running load only if that load began after the relevant invalidations.
     func localMiss(of key: HashedKey, _ loadKey: LoadKey, load: @escaping @Sendable (Stamp) async -> LoadResult) -> SingleFlight.Miss {
         let keyFence = pendingRemovals.recent.loadFence(for: key.hash)
         return missCheckingTags { [cluster] tagFence in
@@ -84,13 +84,13 @@ extension UntypedCache {
         return pending.covers(key, of: self) || pending.covers(tags, in: index) || pending.hasTags(in: index) && cluster.hasLegacyTagMembers
     }
 
-    /// The indices of the keys that a batch read must leave to single reads, because its answers lack the stamps and tags to check them.
+    /// Returns the indices of the keys to read individually, because batch responses lack the stamps and tags to check for invalidations.
     func indicesNeedingFence(in keys: KeyList) -> [Int] {
         let pending = pendingRemovals, placement = cluster.routing.digest
         if pending.hasTags(in: index) { return Array(0..<keys.count) }
         return (0..<keys.count).filter { index in
             if !pending.isIdle, pending.covers(keys.key(index), of: self) { return true }
-            // The owner that acknowledged the removal may have crashed before it had replicated it.
+            // After a placement change, check recently removed keys too. Their owner may have crashed before replicating the removal.
             guard let recent = pending.recent.entry(for: keys.hashes[index]), recent.placement != placement else { return false }
             return recent.stamp.milliseconds + ByteStore.tombstoneMilliseconds > cluster.milliseconds
         }

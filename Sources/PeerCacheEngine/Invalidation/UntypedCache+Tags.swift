@@ -11,7 +11,7 @@ extension UntypedCache {
     /// Applies removals to this peer's store, near cache and running loads.
     func removeLocally(_ records: [TagRemovalRecord]) {
         store.removeTags(records, in: index)
-        // A legacy owner does not report the tags of every value, so any near-cache entry might have one of them.
+        // Owners with the legacy tag format do not report every value's tags, so any near-cache entry might have a removed tag.
         if usesNear, cluster.hasLegacyTagMembers { near.markPossiblyStale(cache: index.value) }
     }
 
@@ -55,8 +55,8 @@ extension UntypedCache {
             return true
         }
         let stamp = try await removal.run()
-        // An owner may have answered a read before it got the removal. Peers that do not know the tags of that answer clear their near
-        // cache when they get a removal, so they need a second one.
+        // Send the removal twice if some peers use the legacy tag format. Such a peer clears its near cache on a removal, but could then
+        // cache an untagged response from an owner that had not received the removal yet.
         if target.hasLegacyTagMembers { _ = try await removal.run(repeating: stamp) }
         return stamp
     }

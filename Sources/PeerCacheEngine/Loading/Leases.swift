@@ -5,7 +5,7 @@ package struct LoadLease: Sendable {
         /// This peer owns the key.
         case local
         case remote(PeerID)
-        /// No owner granted the lease, for example because it is unresponsive. The result is neither shared nor stored.
+        /// No lease was granted, for example because the key's owner is unresponsive. The result is neither shared nor stored.
         case ungranted
     }
     /// The outcome that the caller reports when it returns the lease.
@@ -32,7 +32,7 @@ package struct LoadLease: Sendable {
 
 /// Loads that run in the caller's process, either under a lease from the key's owner or because the owner is unresponsive.
 extension UntypedCache {
-    /// Loads a key whose owner is unresponsive. Local callers share the result. It is not stored, because the owner may have a newer one.
+    /// Loads a key whose owner is unresponsive. The result is shared locally but not stored, because the owner may have a newer value.
     /// - Parameter callerCanLoad: Whether the caller loads the key itself, in which case it gets a lease.
     package func loadLocally(_ key: HashedKey, callerCanLoad: Bool = false) async throws -> ReadOutcome {
         if callerCanLoad { return .lease(LoadLease(grantor: .ungranted)) }
@@ -133,12 +133,12 @@ extension UntypedCache {
         case .remote(let owner):
             let end = end.limited(to: cluster.valueBytesMax)
             func post(_ end: LoadLease.Outcome) -> Bool { cluster.post(message(end, of: lease, key), to: owner) }
-            // A cancelled task cannot wait for a response, so the report is posted instead.
+            // A cancelled task cannot wait for a response, so send the lease's outcome as a one-way message.
             if Task.isCancelled {
                 if !post(end) { _ = post(.abandoned) }
                 return nil
             }
-            // If the report may not have arrived, end the lease explicitly so that other readers do not wait. Duplicates are ignored.
+            // If the outcome may not have reached the owner, end the lease explicitly to unblock other readers. Duplicates are ignored.
             switch await cluster.call(owner, message(end, of: lease, key), timeout: cluster.defaultTimeout) {
             case .value(let stale, _, _) where end.isFailure: return stale
             case .rejected(.valueTooLarge): _ = post(.tooLarge)

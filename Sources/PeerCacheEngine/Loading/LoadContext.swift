@@ -5,9 +5,9 @@
 package final class LoadContext: Sendable {
     /// The number of nested loaders in this process that led to this one, including itself.
     package let depth: Int
-    /// The batcher that called the loader, or nil if this is neither a batch loader nor a `getOrLoad` closure inside one.
+    /// The batcher that called the loader. It is set only for a batch loader, or for a `getOrLoad` closure inside a batch loader.
     package let batcher: ObjectIdentifier?
-    /// Nil unless this is a batch loader.
+    /// The results of the private loads that a batch loader has caused, or `nil` for any other kind of loader.
     package let privateLoads: PrivateLoads?
     private let hasEnded = Atomic(false)
 

@@ -38,7 +38,7 @@ extension UntypedCache {
     func absence(of key: HashedKey, ttl: Duration?) -> Content? {
         let ttl = ttl ?? options.absentFor
         if ttl > .zero { return .absence(ttl: ttl) }
-        // Write a tombstone only if a value is stored. A tombstone for every unknown key would evict the ones that are needed.
+        // Write a tombstone only if a value is stored. Tombstones for all unknown keys would evict the tombstones of real removals.
         return key.withView(storedInfo)?.isTombstone == false ? .tombstone() : nil
     }
 
@@ -87,8 +87,8 @@ extension UntypedCache {
             && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
     }
 
-    /// Returns whether the value may come from a database that lags behind another region's write (``KeyOwner/limitedBySourceLag(_:of:_:)``). Such a
-    /// value must expire instead of being refreshed, because a refresh would read the same lagging database.
+    /// Returns whether the value may come from a database that lags behind another region's write. Such a value must expire instead of
+    /// being refreshed, because a refresh would read the same database. See ``KeyOwner/limitedBySourceLag(_:of:_:)``.
     private func isProvisional(_ stamp: Stamp, left: UInt64?) -> Bool {
         guard hasLaggingSource, let left else { return false }
         return cluster.milliseconds + left <= stamp.milliseconds + UInt64(options.sourceLag.millisecondsRoundedUp)

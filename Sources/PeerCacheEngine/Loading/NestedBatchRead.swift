@@ -1,8 +1,8 @@
 /// Prevents deadlock when a loader reads a cache that has a batch loader.
 ///
-/// All keys of a batch wait for the same call of the loader. If that call reads one of them, or a key whose batch reads one of them, it
-/// waits for itself, although no key depends on itself. To break such a cycle, the read loads the key privately, in a separate call of the
-/// batch loader whose result is neither stored nor shared with other batches.
+/// All keys of a batch wait for one call of the loader. That call deadlocks if it reads a key of its own batch, directly or through another
+/// batch, even though no key depends on itself. To break such a cycle, the read performs a *private load*: a separate call of the batch
+/// loader whose result is neither stored nor shared with other batches.
 ///
 /// A cycle of batches within this process is detected immediately. A cycle through another peer or another cache cannot be detected, so the
 /// private load starts after a delay and races the ordinary read.
@@ -12,13 +12,13 @@ struct NestedBatchRead: Sendable {
     private let batcher: any KeyBatcher
     /// Whether the reader is this cache's own batch loader.
     private let isRecursive: Bool
-    /// Nil unless the reader is this cache's own batch loader.
+    /// The results of earlier private loads. It is set only if the reader is this cache's own batch loader.
     private let privateLoads: PrivateLoads?
 
-    /// Private loads stop at this depth, so that a key that really depends on itself ends with `.loadTimedOut`. The size of the largest
-    /// running batch is added, because its keys may form one chain.
+    /// The nesting limit for private loads, so that a key that really depends on itself fails with `.loadTimedOut`. The limit is raised by
+    /// the size of the largest running batch, because each key of a batch may depend on the next.
     private static let depthMax = 32
-    /// How long a batch loader waits for its own cache's keys on other peers before it also loads them itself.
+    /// How long a batch loader that reads its own cache waits for keys owned by other peers before it also loads those keys itself.
     private static let remoteDelay = Duration.milliseconds(100)
 
     /// Returns `nil` unless the cache has a batch loader and the current task belongs to a loader.
@@ -44,8 +44,8 @@ struct NestedBatchRead: Sendable {
         }
     }
 
-    /// Only the keys of other peers race a private load here. Missing keys that this peer owns pass through ``read(_:callerCanLoad:)``,
-    /// and loading them in both places would double the loader's calls at each level of nesting.
+    /// Reads many keys, and races a private load only for the keys that other peers own. Locally owned keys that miss get their private
+    /// load in ``read(_:callerCanLoad:)``. Loading them here too would double the loader's calls at each level of nesting.
     func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let routing = cache.cluster.routing, indices = 0..<keys.count
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
@@ -107,7 +107,7 @@ struct NestedBatchRead: Sendable {
             group.addTask {
                 try await ClusterClock.sleep(for: delay)
                 do { return try await fallback() } catch let error as any CodedError where error.kind == .overloaded {
-                    // Delay the error, because the shared read can still succeed. This task is cancelled when that read ends.
+                    // Delay the fallback's error, because the shared read can still succeed. This task is cancelled when that read ends.
                     try await ClusterClock.sleep(for: cache.options.loadTimeout)
                     throw error
                 }

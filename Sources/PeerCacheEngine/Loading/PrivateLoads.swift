@@ -1,7 +1,7 @@
-/// Caches the results of the private loads caused by one call of a batch loader, directly or through nested calls (``NestedBatchRead``).
+/// Caches the results of the private (unshared, unstored) loads that one call of a batch loader causes. See ``NestedBatchRead``.
 ///
-/// Without it, a loader that reads each key's parent separately would load all ancestors again for every key. Reusing a result is safe
-/// because it only reaches that one call, whose keys were leased before any of these loads began.
+/// Without this cache, a loader that reads each key's parent separately would load all ancestors again for every key. Reuse is safe because
+/// a result only reaches that one call of the loader, whose keys were leased before any of the private loads began.
 package final class PrivateLoads: Sendable {
     /// Set while a private load enters a batch, so that the nested call of the loader shares its caller's results.
     @TaskLocal package static var joining: PrivateLoads?

@@ -19,7 +19,7 @@ package final class HotKeys: Sendable {
     /// One in this many reads is sampled.
     static let sampling: UInt64 = 64
     package static let halfLifeSeconds = 30.0
-    /// Above this total, which is about 100,000 reads per second, only one in ``thinning`` samples is kept, with a higher weight.
+    /// Above this total count (about 100,000 reads per second), only one in ``thinning`` samples is kept, with a higher weight.
     private static let thinningThreshold = 4_000_000.0
     private static let thinning = 8
 
@@ -35,7 +35,7 @@ package final class HotKeys: Sendable {
 
     /// Like ``read(_:_:)`` for each key of a batch. Unresolved keys are skipped, because they are counted when read individually.
     package func read(_ keys: KeyList, _ results: [BatchResult], _ cache: CacheIndex) {
-        // One multiplication is not enough here: for batches of a fixed size, the first index would visit only a few positions.
+        // Scramble twice. With one multiplication, batches of a fixed size would always be sampled at the same few indices.
         let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* 0x9E37_79B9_7F4A_7C15
         let first = ((scrambled ^ scrambled >> 32) &* 0x9E37_79B9_7F4A_7C15) >> 58
         for index in stride(from: Int(first), to: keys.count, by: Int(Self.sampling)) {

@@ -7,7 +7,7 @@
 package final class NearCoherence: Sendable {
     /// The number of shards of the sharer directory. Sharding reduces lock contention between event loops.
     private static let shardCount = 16
-    /// The longest expected transit time of a response. An entry's lifetime starts on arrival, so the owner tracks it this much longer.
+    /// The longest expected transit time of a response. Owners track readers this much longer, because `nearFor` starts on arrival.
     private static let transitMilliseconds: UInt64 = 10_000
 
     /// The state that an owner keeps for each reading peer.

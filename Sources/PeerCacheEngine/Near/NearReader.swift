@@ -28,7 +28,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     private let secret: UnsafeRawPointer
     private let cache: UInt16
     private let sampler: Unmanaged<NearSampler>
-    /// A hit is sampled if the scrambled count of its stripe is at most this value.
+    /// A hit is sampled for a staleness check if a hash of the current thread's hit count is at most this value.
     private let sampleThreshold: UInt64
     /// Whether the near cache is enabled and stores decoded values.
     @usableFromInline package let storesDecodedValues: Bool

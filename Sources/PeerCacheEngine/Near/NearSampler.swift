@@ -9,7 +9,7 @@ final class NearSampler: Sendable {
 
     struct Sample: Sendable {
         var key: [UInt8]
-        /// The hybrid clock values of the entry's stamp and of the moment of the hit.
+        /// The hybrid clock value of the near-cache entry's stamp. `hit` is the clock value at the moment of the hit.
         var clock: UInt64
         var hit: UInt64
     }

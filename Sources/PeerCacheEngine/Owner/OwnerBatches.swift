@@ -108,7 +108,7 @@ private struct BatchItems: Sendable {
     static let bytesMax = 224 * 1024
 
     private var bytes: [UInt8] = []
-    /// The lowest invalidation sequence number among the items. If one item must not be near-cached (0), that applies to all.
+    /// The lowest invalidation sequence number among the items. If any item has 0, which forbids near-caching, no item is near-cached.
     private var near: UInt64?
 
     var isEmpty: Bool { bytes.isEmpty }

@@ -107,8 +107,8 @@ package struct KeyOwner: KeyHolder {
             fill(content, to: key, lease, writesBehind: !(tierResult.isMiss && content.isRemoval))
         }
         if let result { return result }
-        // Every caller that could load the key has gone. That does not prove that the key is absent, because another peer may have it, or
-        // it may have been written since.
+        // All callers that could load the key have left. Report it as absent only if this peer still serves its slot. Otherwise, another
+        // peer may have the key, or it may have been written since.
         guard cache.replicator.isServing(key.hash) else { return .notServing }
         return cache.storedValue(key).map { .value(LoadedValue($0)) } ?? .absent
     }
@@ -133,7 +133,7 @@ package struct KeyOwner: KeyHolder {
         let result: WriteResult = key.withView { key in
             content.withView { content in
                 if case .value(let value, _, _, _) = content {
-                    // Skip an outdated version without raising the eviction watermark. It is not replicated, so it cannot return later.
+                    // Skip a value with an outdated source version. It is never replicated, so no eviction watermark is needed to block it.
                     let version = cache.store.sourceVersion(value, cache.index)
                     guard version == 0 || cache.store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
                     else {
@@ -266,7 +266,7 @@ extension UntypedCache {
 
     /// Runs a load, and stores its result if it is eligible.
     /// - Parameters:
-    ///   - mayServeStale: Whether an absence may be cached.
+    ///   - checksResult: Whether to cache an absence, and to fail the load if its source version is older than the stored value's.
     ///   - load: Produces the result, or returns `nil` if too many loaders are running.
     package func storeLoadResult(
         _ key: HashedKey, _ stamp: Stamp, checksResult: Bool, since startedAt: Int64, fill: (Content) async -> Bool,

@@ -17,7 +17,7 @@ extension KeyOwner {
     /// Like ``send(_:of:stamp:to:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
     func sendTracked(_ content: Content, of key: HashedKey, _ stored: Stored, _ bufferIndex: Int) {
         if content.large != nil {
-            // The tracker's check could overtake the chunks of a large value, so the replicas must acknowledge the write explicitly.
+            // Wait for explicit acknowledgements, because ``ReplicationTracker``'s check could overtake the chunks of a large value.
             let isStarted = cluster.tasks.start {
                 let timeout = cluster.requestTimeout, others = stored.others
                 _ = await replicateAndWait(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
@@ -53,7 +53,7 @@ extension KeyOwner {
         let response = await cluster.call(
             replica, cache.message(.replicate(stamp), key: key.bytes, content: content), timeout: RequestTimeout(timeout))
         switch response {
-        // A small write was sent in order, so the tracker's next check can verify it. That does not work for a chunked write.
+        // ``ReplicationTracker`` can verify a small write later. That fails for a chunked write, which its check could overtake.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
             cache.writes.copies.sent(key.hash, to: replica)
         default:
@@ -66,8 +66,8 @@ extension KeyOwner {
         return false
     }
 
-    /// Returns whether the value has expired, so that replicas need not keep it. Stores expire values up to one tick (64 ms) early, and
-    /// another tick is added to allow for clock skew between peers.
+    /// Returns whether the value has expired, so that replicas need not keep it. The check has a margin of 128 ms, because stores expire
+    /// values up to 64 ms early, and another 64 ms allows for clock skew between peers.
     private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
         return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick().later(by: 1)) == nil

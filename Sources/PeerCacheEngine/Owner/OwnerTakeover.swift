@@ -8,8 +8,8 @@ extension KeyOwner {
 
     /// Reads a key from the member that its slot is being fetched from. This may be called on an event loop.
     ///
-    /// - Parameter completion: Receives `nil` if the read must be retried, in which case the slot is fetched next. A miss is also retried,
-    ///   because a load needs the slot.
+    /// - Parameter completion: Receives the value, or `nil` if the read failed or missed. After `nil`, the slot moves to the front of the
+    ///   transfer queue and the read must be retried, because a key can be loaded only once its slot has arrived.
     func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (FoundValue?) -> Void) {
         let replicator = cache.replicator
         @Sendable func complete(_ found: FoundValue?) {
@@ -23,7 +23,7 @@ extension KeyOwner {
 
     private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
         guard let source = cache.replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
-        // Every key of an overdue batch would otherwise wait for an unresponsive source.
+        // Skip a member that has been unresponsive. Otherwise, each key of a batch read would wait for it in turn, past the deadline.
         guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds,
             ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds,
             case .found(var found) = await cache.fetch(key, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)

@@ -53,7 +53,7 @@ extension KeyOwner {
             }
             var versioned = await readThroughForUpdate(key, above: latestStamp) ?? VersionedValue(found: nil, latestKnownStamp: latestStamp)
             versioned.updateLock = updateLock
-            // A false miss would reset the value, so the slot must not have been released meanwhile.
+            // Check that this peer still serves the slot. A released slot yields a false miss, and the update would then reset the value.
             if cache.replicator.isServing(key.hash) { return versioned }
         }
         cache.updateQueue.release(key.bytes, updateLock)
@@ -81,12 +81,12 @@ extension KeyOwner {
             latestKnownStamp: lease.stamp)
     }
 
-    /// Whether a locked key cannot be written now, only because a renewal of this peer's lease is late.
+    /// Whether a write to a locked key is blocked only by a late renewal of this peer's ownership lease.
     func isWaitingForRenewal(_ key: HashedKey, lockedBy token: UInt64) -> Bool {
         !cache.replicator.lease.allowsWrites && cache.replicator.lease.isHeld && cache.updateQueue.isLocked(key.bytes, by: token)
     }
 
-    /// A locked write waits here instead of being refused, because a refusal would release its lock in the middle of the transaction.
+    /// Waits for a late renewal of this peer's lease. Refusing the write instead would release the key's lock in mid-transaction.
     package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
         while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }

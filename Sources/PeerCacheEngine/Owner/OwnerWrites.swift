@@ -21,7 +21,7 @@ extension KeyOwner {
         let respond = { @Sendable [cache] (stored: Stored) -> Void in
             switch stored.status {
             case .notOwner: reply.send(cache.cluster.notOwner)
-            case _ where isRemovalOfOlder: reply.send(.ok)  // A newer entry is just as good as the removal.
+            case _ where isRemovalOfOlder: reply.send(.ok)  // The key's entry is newer than the removal, so there is nothing to remove.
             case .ok:
                 reply.send(.written(stored.stamp, nearNumber: usesNear ? cache.share(key, stored.stamp, with: reply.connection.peer) : 0))
             case .superseded: reply.send(.superseded(stored.stamp))
@@ -42,8 +42,8 @@ extension KeyOwner {
     /// The parameters of a write at the owner.
     package struct Write {
         package var content: Content
-        /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. The write is not stamped after it, because
-        /// a peer that resumes after a pause finds old requests that would overwrite writes acknowledged by its successor.
+        /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. Later writes are refused. Otherwise, an
+        /// owner that resumes after a pause would apply old requests and overwrite writes that its successor has acknowledged.
         package var deadlineMilliseconds: UInt64?
         /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
         var start = Stamp.zero
@@ -87,7 +87,7 @@ extension KeyOwner {
     /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged it, or if the lease lapsed meanwhile.
     package func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = cache.replicator.lease.generation
-        // A tracked write delays the replication progress of all others, so it is not tracked while it waits for a key lock or the tier.
+        // Do not track the write while it waits for a key lock or the tier, because that would stall the progress of all other writes.
         var bufferIndex: Int?
         defer { if let bufferIndex { cache.writes.copies.ended(bufferIndex) } }
         let stored = await cache.updateQueue.write(

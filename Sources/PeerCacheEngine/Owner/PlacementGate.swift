@@ -1,12 +1,12 @@
 /// Keeps the keys of primary-backup caches from moving to another owner while they are locked.
 ///
-/// A new owner serves a slot only after the previous one has adopted the new placement. A peer therefore closes this gate before it adopts
-/// a placement. It then grants no new locks, and waits until the existing ones are released or expire. A closed gate expires locks early,
-/// because a large transaction has a long lease and would otherwise delay all takeovers.
+/// A new owner serves a slot only after the previous owner has adopted the new placement. A peer therefore closes this gate before it
+/// adopts a placement. While the gate is closed, the peer grants no new locks and waits for existing locks to be released or to expire.
+/// Locks expire early during this wait, because a large transaction has a long lease and would otherwise delay all takeovers.
 package final class PlacementGate: Sendable {
     /// How long a closed gate waits for locks, in nanoseconds.
     package struct Timeouts {
-        /// A transaction's locks expire if it has released none of them at this peer for this long.
+        /// A transaction's locks expire if it goes this long without releasing a lock at this peer.
         package var idle: Int64 = 2_000_000_000
         /// All locks expire after this time, which is well below the default `handOverTimeout`.
         var total: Int64 = 5_000_000_000
@@ -19,7 +19,7 @@ package final class PlacementGate: Sendable {
 
     private struct State {
         var isClosed = false
-        /// The cluster's clock when the last placement change had been completed.
+        /// The cluster's clock reading at the end of the last placement change.
         var openedAt: UInt64 = 0
     }
 
@@ -52,7 +52,7 @@ package final class PlacementGate: Sendable {
         let timeouts = timeouts.withLock { $0 }, closedAt = ClusterClock.monotonicNanoseconds
         var progress: [UInt64: Progress] = [:], nextCheck = closedAt
         while !Task.isCancelled {
-            // The locks of strict caches do not count, because their quorum writes cannot finish until the peers agree on the placement.
+            // Do not wait for the locks of strict caches, because their quorum writes can finish only after the peers adopt the placement.
             let queues = caches.inUse.filter { $0.votes == nil && $0.updateQueue.hasLocksExactly }.map(\.updateQueue)
             if queues.isEmpty { return }
             let now = ClusterClock.monotonicNanoseconds
@@ -68,7 +68,7 @@ package final class PlacementGate: Sendable {
         }
     }
 
-    /// Returns the progress of each transaction by its token, for the next call.
+    /// Releases the locks of transactions that have been idle for `timeout`. Returns the value to pass as `previous` in the next call.
     private func expireIdleLocks(
         in queues: [UpdateQueue], after timeout: Int64, _ previous: [UInt64: Progress], now: Int64
     ) -> [UInt64: Progress] {

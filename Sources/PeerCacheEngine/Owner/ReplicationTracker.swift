@@ -24,7 +24,7 @@ package final class ReplicationTracker: Sendable {
 
     package func ended(_ buffer: Int) { progress.withLock { $0.endWrite(buffer) } }
 
-    /// Records a sent write whose acknowledgement is no longer awaited. The next round checks whether it arrived.
+    /// Records a write that was sent to a replica but not acknowledged. The next ``tick()`` checks whether the write arrived.
     func sent(_ hash: UInt64, to replica: PeerID) {
         progress.withLock { progress in
             let buffer = progress.beginWrite()
@@ -39,12 +39,12 @@ package final class ReplicationTracker: Sendable {
         if !slots.isEmpty { replicator.missed(slots, by: replica) }
     }
 
-    /// Resets the progress after the clock has moved backwards. The earlier writes never reached other peers.
+    /// Resets the progress after the clock has moved backwards. Writes from before that clock change never reached other peers.
     package func reset() { progress.withLock { $0.reset() } }
 
     /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
     package func tick() {
-        // The flag is set before the round is read, because a check of a round that has just ended would complete the next one.
+        // Set the flag before reading the round. Otherwise, this call could check a round that just ended and wrongly complete the next.
         guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let copies = progress.withLock { progress in
             // The clock is read under the lock, so every write that begins later gets a higher stamp.
@@ -65,7 +65,7 @@ package final class ReplicationTracker: Sendable {
         if isStarted == nil { isChecking.store(false, ordering: .releasing) }
     }
 
-    /// Returns another peer's replication progress, or `nil` if it does not respond. It responds after applying all earlier messages.
+    /// Returns another peer's replication progress, or `nil` without a response. A response proves that it applied all earlier messages.
     func replicatedThrough(at other: PeerID) async -> UInt64? {
         guard case .clock(let clock) = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout) else { return nil }
         return clock

@@ -66,7 +66,7 @@ package final class SingleFlight: Sendable {
         var canLoad = false
         /// Finds or loads the value, and stores it. For a primary-backup cache, this calls `KeyOwner.findOrLoad`.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
-        /// Returns another load for the waiter if the result of this one is too old for it.
+        /// Returns a new load for the waiter to join if the loaded value is too old for that waiter, and otherwise `nil`.
         var retryIfStale: (@Sendable (LoadedValue) -> Miss?)?
     }
 
@@ -347,7 +347,7 @@ package final class SingleFlight: Sendable {
         }
     }
 
-    /// Moves a waiter to another load if the value is too old for it. The waiter keeps its id, so it can still give up.
+    /// Moves a waiter to another load if the loaded value is too old for that waiter. The waiter keeps its ID, so it can still cancel.
     private func moveToNewerLoad(_ id: WaiterID, ifStale loaded: LoadedValue) -> Bool {
         guard let waiting = state.withLock({ $0.waiting[id] }), let miss = waiting.retryIfStale?(loaded) else { return false }
         let now = clock.nowForLoads()

@@ -1,7 +1,7 @@
 /// Queues the callers that compete for a key at its owner, in FIFO order. A caller holds one of two kinds of lock:
 ///
-/// * An *update lock* makes updates fair. Updates are computed at the caller, so the caller nearest to the owner would win every
-///   conflict. A caller that loses one requests this lock, and other updates then wait for it. Plain reads and writes ignore it.
+/// * An *update lock* makes updates fair. Without it, the caller nearest to the owner would win every conflict, because callers compute
+///   the updates. A caller that loses a conflict requests this lock, and other updates then wait. Plain reads and writes ignore it.
 /// * A ``KeyLock`` belongs to a transaction. It also blocks plain writes and, unless it is read-only, reads.
 ///
 /// While nothing is queued, each check costs one atomic load.
@@ -38,7 +38,7 @@ package final class UpdateQueue: Sendable {
     private let state = Lock(State())
     private let queueCount = Atomic(0)
     private let lockCount = Atomic(0)
-    /// An unused update lock expires at the first tick after this time, because its caller may be gone.
+    /// An unused update lock expires after this many nanoseconds, at the next ``tick()``, because its caller may be gone.
     private static let updateLockTimeout: Int64 = 100_000_000
 
     /// Whether no key has a lock of either kind.
@@ -69,7 +69,7 @@ package final class UpdateQueue: Sendable {
         return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
-    /// Releases a lock and grants the key to the next waiter. A request that is still waiting is dequeued, and a released lock is ignored.
+    /// Releases a lock and grants the key to the next waiter, or dequeues the request if it is still waiting. Repeated calls are ignored.
     package func release(_ key: [UInt8], _ lockToken: UInt64) {
         guard lockToken != 0 else { return }
         var abandoned: Waiter?
@@ -209,7 +209,7 @@ package final class UpdateQueue: Sendable {
 package struct KeyLock: Sendable {
     /// How long a lock outlives its ``deadline``. The transaction computes and writes its result in this time.
     package static let graceNanoseconds: Int64 = 2_000_000_000
-    /// How much longer than the deadline a caller waits for the response. A peer takes up to one tick to report the timeout.
+    /// How long after the deadline a caller still waits for a response, because the owner checks for timeouts only every 100 ms.
     package static let replyNanoseconds: Int64 = 500_000_000
 
     /// Identifies the transaction. Its writes carry the token in their `updateLock` field.

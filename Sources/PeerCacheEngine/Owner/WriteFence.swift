@@ -1,10 +1,10 @@
 /// Keeps an unanswered attempt of a write from taking effect after its retry (`Protocol.md, "Request handling on the owner"`).
 ///
-/// An attempt can be stuck on a replaced connection while the caller repeats it on a new one and then removes the key. So every write
-/// carries the time at which its caller's last unanswered attempt began, and the owner then refuses all writes that began no later. The
-/// fence is shared by all callers, because one that is still waiting simply retries.
+/// An attempt can be stuck on an old connection while the caller retries on a new connection and then removes the key. So every write
+/// carries a *fence*: the start time of its caller's last unanswered attempt. The owner refuses writes that began at or before the fence.
+/// All callers can share one fence, because a caller that is still waiting for a refused write simply retries.
 final class WriteFence: Sendable {
-    /// Both are clock readings. The store's lock orders a write that raises the fence with a later check for the same key.
+    /// This and `fence` are clock readings. The store's lock orders a write that raises the fence before later checks of the same key.
     private let lastUnanswered = Atomic<UInt64>(0)
     private let fence = Atomic<UInt64>(0)
 
@@ -22,7 +22,7 @@ final class WriteFence: Sendable {
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
         let startStamp = clock.mint(above: 0)
         let response = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
-        // The clock may have moved backwards meanwhile.
+        // Ignore a start time that is now in the future, which happens if the clock moved backwards during the attempt.
         if case .unanswered(let failure) = response, failure == .closed || failure == .timedOut, startStamp <= clock.reading() {
             lastUnanswered.max(startStamp, ordering: .relaxed)
         }

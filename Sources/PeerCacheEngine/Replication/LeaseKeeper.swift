@@ -3,7 +3,7 @@ package final class LeaseKeeper: Sendable {
     private struct State {
         var lease: OwnershipLease
         var isPermanent = false
-        /// The generation in which an isolation was last logged.
+        /// The lease generation in which this peer last logged that it was isolated.
         var loggedGeneration: UInt64 = 0
     }
 
@@ -41,7 +41,7 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
     package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
 
-    /// Whether this peer is in a minority and the other peer is unresponsive. A write is not sent then, so that it fails without effect.
+    /// Whether this peer is in a minority and `other` is unresponsive. Writes to `other` then fail without being sent, so have no effect.
     func isCutOff(from other: PeerID) -> Bool {
         guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
         return ClusterClock.monotonicNanoseconds - connection.lastReceivedNanoseconds > duration.nanosecondsSaturating / 2
@@ -77,7 +77,7 @@ package final class LeaseKeeper: Sendable {
     /// Calls `handle` with the changes since the last call. The caller must hold the replicator's lock.
     func reportChanges(to handle: (ReplicaMachine.Input) -> Void) {
         let change = state.withLock { state in
-            // The lease ticks here, so that the machine learns of a pause before it handles any other input.
+            // Update the lease's time here, so that ``ReplicaMachine`` learns of a process pause before it handles any other input.
             state.lease.tick(now: ClusterClock.monotonicNanoseconds)
             publish(state)
             return state.lease.pendingChange
@@ -131,9 +131,9 @@ package final class LeaseKeeper: Sendable {
         let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
         for voter in voters {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
-            // Reads that wait for a stalled data source can fill the request table. The deadline bounds the number of renewals.
+            // Bypass the request limit, which reads of a stalled data source can exhaust. The deadline bounds the pending renewals.
             connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in
-                // A peer of a5176cb does not know this request, but its answer still shows that it is reachable.
+                // A peer running commit a5176cb does not know this request, but its answer still shows that it is reachable.
                 if response.status == .ok || response.status == .unsupported {
                     self?.update { $0.renew(by: voter, sentAt: sentAt, now: $1) }
                 }

@@ -2,7 +2,7 @@
 package final class PlacementUpdater: Sendable {
     /// The most replicas that an entry can have, including the owner's.
     package static let copiesMax = 7
-    /// A peer without primary-backup caches holds slots as if it had one with this many copies, because other peers may introduce theirs.
+    /// The number of copies to assume while this peer has no primary-backup cache. It holds slots anyway, for other peers' caches.
     package static let defaultCopies = 2
 
     /// Serializes updates.
@@ -64,8 +64,8 @@ package final class PlacementUpdater: Sendable {
         let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
         cluster.table.publish(routing)
 
-        // The new owners of moved slots do not know about this peer's near-cache entries. Invalidate them after publishing, because only
-        // then do new reads go to the new owners.
+        // Invalidate the near-cache entries of moved slots, because the new owners do not track them. Do this after publishing the routing,
+        // because until then reads still go to the old owners.
         coherence.near.markPossiblyStale(moved)
         plugins.send(.didChangePlacement(routing, before: old, moved: moved))
         replicator.send(effects)

@@ -1,8 +1,8 @@
 /// Sends the requests of the ``ReplicaMachine`` to other peers, and applies their responses.
 extension Replicator {
     package static let requestTimeout = RequestTimeout(.seconds(2))
-    /// The timeout for slot reports, transfer batches and seals, which takeovers and voters cannot proceed without. With a shorter one, an
-    /// overloaded member would spend all its time on requests that have already timed out.
+    /// The timeout for slot reports, transfer batches and seals. It is long because takeovers and voters depend on these requests, and with
+    /// a short timeout an overloaded member would spend all its time on requests that have already timed out.
     package static let transferTimeout = RequestTimeout(.seconds(10))
     /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
     private static let fetchesMax = 5
@@ -105,10 +105,10 @@ extension Replicator {
         return 0
     }
 
-    /// Runs a comparison, which skips the slots that are not comparable now.
+    /// Runs an anti-entropy comparison. `body` must skip the slots for which `isComparable` returns `false`.
     ///
-    /// - Returns: `nil` if it skipped a slot on which this peer votes, so that the comparison has to be repeated. The transfer that makes
-    ///   a slot comparable again repairs only the primary-backup caches.
+    /// - Returns: `nil` if `body` skipped a slot on which this peer votes for a strict cache. The comparison must then be repeated, because
+    ///   the transfer that makes the slot comparable again repairs only primary-backup caches.
     func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
         let votes = caches.all.compactMap(\.votes), digest = cluster.routing.digest
         var hasSkippedVote = false

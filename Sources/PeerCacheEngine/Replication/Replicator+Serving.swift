@@ -24,7 +24,7 @@ extension Replicator {
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PayloadDecoder.pull(message.body)
                 guard isTakeover else { return send(pull, reply, withExpired: withExpired) }
-                // Check with the machine, because a slot that is stored only for strict caches would make the other caches look empty.
+                // Send only slots that ``ReplicaMachine`` holds. A slot held only for strict caches would make the others look empty.
                 callers.offload(reply.connection) { [self] in
                     func sendable() -> PullRequest? {
                         state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }

@@ -18,7 +18,7 @@ package final class Replicator: Sendable {
     }
 
     package let state: Lock<State>
-    /// The number of reads that are waiting for the source of a takeover.
+    /// The number of reads that were forwarded to another member during a takeover and are waiting for its response.
     let forwardedReads = Atomic(0)
     private let inbox = Lock(Inbox())
     /// The ``SlotAvailability`` of each slot.
@@ -45,7 +45,7 @@ package final class Replicator: Sendable {
     /// Returns the slot's availability without taking a lock. Requests also need the lease, so they use ``isServing(_:)`` instead.
     package func availability(of slot: Slot) -> SlotAvailability { SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable }
 
-    /// Whether the primary-backup caches have a copy of the slot. Takes no lock.
+    /// Whether this peer has a copy of the slot for its primary-backup caches. Takes no lock.
     func hasReplica(_ slot: Slot) -> Bool { replicaFlags[slot] != 0 }
 
     func isComparable(_ slot: Slot, isVoting: Bool) -> Bool { state.withLock { $0.machine.isComparable(slot, isVoting: isVoting) } }
@@ -187,7 +187,7 @@ package final class Replicator: Sendable {
         }
     }
 
-    /// Discards a slot's entries of some caches, and frees the slot if no machine has a copy of it any more.
+    /// Discards a slot's entries for the selected caches, and frees the slot if neither primary-backup nor strict caches still need it.
     package func discard(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
         guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
             return store.release(slot)

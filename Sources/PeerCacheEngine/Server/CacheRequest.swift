@@ -47,7 +47,7 @@ package struct CacheRequest {
         return true
     }
 
-    /// Responds with a miss and the key's latest known stamp. A peer that has released the slot lacks that stamp, and rejects the request.
+    /// Responds with a miss and the key's latest known stamp, or rejects the request if this peer has released the slot and its stamps.
     package func respondWithMiss() {
         reply.send(cache.keyHolder.hasSlot(hash) ? .absent(known: cache.latestKnownStamp(view)) : .rejected(.notHolder))
     }
@@ -87,7 +87,7 @@ extension UntypedCache {
             let respond: @Sendable () -> Void = { [self] in
                 defer { reply.connection.releaseReservation(room: byteCount) }
                 guard let found = storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
-                    // `noLoader` is an owner's authoritative miss, but the slot may have been handed off and released meanwhile.
+                    // `noLoader` tells the caller that the key is certainly absent, so send it only if this peer still serves the slot.
                     if missStatus == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }
                     return reply.send(missStatus == .absent ? .absent(known: knownStamp(key)) : .rejected(missStatus))
                 }

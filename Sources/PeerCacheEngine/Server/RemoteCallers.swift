@@ -31,7 +31,7 @@ package final class RemoteCallers: Sendable {
         var offloadedCount = 0
         var waiterCount = 0
         var leases: [LeaseID: Lease] = [:]
-        /// The awaited loads by request ID and ticket, so that cancellation can release them. A batch or a reused ID has several tickets.
+        /// The awaited loads, by request ID and then by ticket (one for each wait). Cancelling a request releases all of its tickets.
         var loads: [UInt64: [UInt64: Load]] = [:]
         var lastTicket: UInt64 = 0
 
@@ -57,7 +57,7 @@ package final class RemoteCallers: Sendable {
 
     private let cluster: Cluster
     private let caches: CacheRegistry
-    /// Runs the `getMany` requests that wait for loads. There can be many, and they must not hold up writes.
+    /// Runs the `getMany` requests that wait for loads. They have their own task limit, so that many of them cannot hold up writes.
     let batchTasks = TaskOwner(countMax: 16_384)
 
     init(cluster: Cluster, caches: CacheRegistry) { (self.cluster, self.caches) = (cluster, caches) }
@@ -164,7 +164,7 @@ package final class RemoteCallers: Sendable {
     }
 
     /// Removes a lease that a caller has ended, or returns `nil` if the connection has no such lease.
-    /// - Returns: The loads that granted the lease. They differ from `cache.loads` if the cache has been registered again since.
+    /// - Returns: The ``SingleFlight`` that granted the lease. It differs from `cache.loads` if the cache has since been re-registered.
     func removeLease(_ number: UInt64, of cache: UntypedCache, _ connection: PeerConnection) -> SingleFlight? {
         let id = LeaseID(cache: cache.index, number: number)
         return callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }?.cache.loads
@@ -198,7 +198,7 @@ package final class RemoteCallers: Sendable {
             reply.reject(.overloaded)
             return false
         }
-        // This has no effect if the connection has closed.
+        // Decrementing the task count has no effect if the connection has closed.
         let leave = { @Sendable in self.callers.withLock { $0[ObjectIdentifier(reply.connection)]?.taskCount -= 1 } }
         let started = (tasks ?? cluster.tasks).start {
             await body()

@@ -66,13 +66,13 @@ struct RemovalServer: Sendable {
         cache.near.markPossiblyStale(cache: cache.index.value)
     }
 
-    /// Propagates an observer's removal to other regions on its behalf, because an observer has no links to them.
+    /// If the caller is an observer peer, propagates its removal to other regions, because observers do not connect to other regions.
     private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
         guard reply.connection.role == .observer, !scope.isFromRegion else { return }
         for observer in cache.observers { observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: true) }
     }
 
-    /// Acknowledges a removal only under the caller's placement. See ``ClusterRemoval``.
+    /// Returns `ok` if this peer has the same placement as the caller, and `notOwner` otherwise. See ``ClusterRemoval``.
     private func acknowledgement(under placement: UInt64) -> Response {
         let digest = cluster.routing.digest
         return RemovalRounds.mayAcknowledge(requested: placement, placement: digest) ? .ok : .notOwner(placement: digest)

@@ -48,7 +48,7 @@ package struct Reply: Sendable {
     package let id: UInt64
     package let connection: PeerConnection
 
-    /// Whether a value may be sent with unrequested tags. A peer running a5176cb would see a miss if they did not fit its format.
+    /// Whether tags may be sent unrequested. A peer running commit a5176cb reports a miss if the tags do not fit its legacy format.
     package var acceptsTags: Bool { !connection.record.hasLegacyTags }
 
     package func reject(_ status: ResponseStatus) { send(.rejected(status)) }
@@ -72,7 +72,7 @@ package struct Reply: Sendable {
         case .noLoader(let miss): wire.miss = miss
         case .load(let lease, let old, let miss):
             if let old { put(old) }
-            // A TTL signals that an old value is included, so one is set even if the value does not expire.
+            // The receiver detects an included old value by its TTL field, so set that field even if the value never expires.
             (wire.lease, wire.miss, wire.ttlMilliseconds) = (lease, miss, old.map { $0.ttlMilliseconds ?? .max - 1 })
         case .inspected(.stored(let stamp, let ttl)): (wire.stamp, wire.ttlMilliseconds) = (stamp, ttl)
         case .inspected(.missing(let miss, let age, let removal)): (wire.miss, wire.ttlMilliseconds, wire.stamp) = (miss, age, removal)

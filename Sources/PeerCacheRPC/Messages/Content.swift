@@ -1,7 +1,7 @@
 /// The payload of a write, which replaces the key's stored entry.
 package enum Content: Sendable {
     case value(ByteBuffer, ttl: Duration?, isFill: Bool, tags: ValueTags = .empty)
-    /// A removal. In a versioned cache, `version` is its source version, and `nil` means that it is newer than the stored entry.
+    /// A removal. In a versioned cache, `version` is the removal's source version. With `nil`, it supersedes any stored version.
     case tombstone(version: UInt64? = nil)
     /// The loader found no value.
     case absence(ttl: Duration)

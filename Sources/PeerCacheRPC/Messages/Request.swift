@@ -55,7 +55,7 @@ package enum Request: Sendable {
     case readClock
     /// Renews the sender's ``OwnershipLease``. Returns `ok`.
     case renewLease
-    /// Requests a slot report, or notifies the receiver of missed writes. ``PayloadEncoder`` encodes the bodies of this and the next two.
+    /// Requests a slot report, or reports missed writes. ``PayloadEncoder`` encodes the bodies of `slotReport`, `pull` and `compare`.
     case slotReport(placement: UInt64)
     /// Requests a transfer batch. A takeover receives only slots of primary-backup caches, and only if the placements match.
     case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: UInt64 = 0, placement: UInt64 = 0)
@@ -82,12 +82,12 @@ package enum Request: Sendable {
     case unlock(token: UInt64)
     /// Returns `ok` if none of the ``WireKeys`` of the body is locked for writing or has been written since the stamp.
     case validate(since: Stamp)
-    /// Reports a write in another region. The key is removed unless its value has the digest. If `expected` is not zero, the content is
-    /// stored instead, provided that the key still has that stamp. Returns `outdated`.
+    /// Reports a write in another region. The receiver removes the key unless its value matches `digest`. If `expected` is nonzero, the
+    /// receiver stores the content instead, provided that the key still has that stamp. Returns `invalidated`.
     case invalidateFromRegion(digest: UInt64, expected: Stamp)
     /// Drops the entries of the ``BucketSet`` in the body, because another region may have written them. Returns `ok`.
     case invalidateBuckets(placement: UInt64)
-    /// Hands off the ``BucketSet`` that a leaving peer has yet to invalidate in the region given as the cache name. Returns `ok`.
+    /// Passes on a leaving peer's pending ``BucketSet`` invalidations for a region. The cache name field holds the region. Returns `ok`.
     case handOffDirtyBuckets
 
     /// Specifies which side runs the loader if the key is missing.

@@ -80,7 +80,7 @@ package struct VersionedValue: Sendable {
         (self.found, self.latestKnownStamp, self.updateLock) = (found, latestKnownStamp, updateLock)
     }
 
-    /// The expected stamp of a locked write that overwrites any value. No key has this stamp, so the write fails if the lock was lost.
+    /// The expected stamp for a write that overwrites any value under a lock. It matches no key, so the write fails if the lock is lost.
     package static let overwriteStamp = Stamp(clock: .max, origin: .max)
 
     /// Whether the write overwrites any value. Such a write is propagated to other regions, like a `set`.
