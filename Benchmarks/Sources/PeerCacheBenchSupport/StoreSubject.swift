@@ -22,7 +22,7 @@ public final class StoreSubject: Sendable {
     private let cache: CacheIndex
     private let secret: HashSecret
 
-    /// Creates a store that has all slots and one cache.
+    /// Creates a store that accepts keys of every slot and contains one cache.
     /// - Parameter limit: The store's total memory limit in bytes.
     public init(limit: Int, policy: Policy = .lru, seed: UInt64 = 1) throws {
         store = try ByteStore(limit: limit, policy: policy.kind, shards: nil)

@@ -30,7 +30,7 @@ struct Simulate: ParsableCommand {
 
     /// The number of seeds that a second process runs again to check determinism.
     private static let comparedMax: UInt64 = 50
-    /// In a run with at least this many seeds, every counted event must occur at least once.
+    /// A run with at least this many seeds must produce every kind of event that the simulators count.
     private static let enough: UInt64 = 20_000
 
     private var total: UInt64 { nightly ?? count }
@@ -129,8 +129,8 @@ struct Simulate: ParsableCommand {
         if !failures.isEmpty { throw ExitCode.failure }
     }
 
-    /// Runs the first seeds in a second process and returns their hash. Hash tables iterate in a different order there, which exposes
-    /// nondeterminism.
+    /// Runs the first seeds again in a second process and returns the hash of those runs. Hash tables iterate in a different order in each
+    /// process, so a different hash reveals nondeterminism.
     private func hashOfAnotherProcess(runs: Int) throws -> String {
         let process = Process(), output = Pipe()
         process.executableURL = Bundle.main.executableURL

@@ -32,14 +32,14 @@ package struct QuorumScenario: Sendable {
         case leaseAtEnd
         /// Responses are counted even if they were given under a different placement.
         case acksSurviveRestart
-        /// A voter that could not keep a value is counted as having stored it.
+        /// A write counts a voter towards its quorum even though the voter could not keep the value.
         case countsForgottenAcks
 
         // Bugs in the store.
 
         /// Evicting an entry does not raise the eviction watermark.
         case dropWithoutFloor
-        /// A local entry is kept even though the source of a transfer batch has evicted a newer one.
+        /// A peer keeps its local entry even though the sender of a transfer batch has evicted a newer entry for the key.
         case blindFloorMerge
         /// If there is no room for a new value, the older value stays in the store.
         case keepOldOnRefusedStore
@@ -50,15 +50,15 @@ package struct QuorumScenario: Sendable {
         case votesAtOnce
         /// A new voter copies data from only one of the former voters.
         case syncFromOne
-        /// A new voter starts voting as soon as the voters of the new list have the same placement.
+        /// A new voter starts voting as soon as enough of the slot's current voters have the same placement.
         case placementCheckOnly
-        /// A voter that answers a seal does not record that the sender may now vote.
+        /// A voter that answers a seal (a new voter's fencing request) does not record that the sender may now vote.
         case openListsKept
-        /// Sealing a majority of the former voters is considered enough, although a write may have completed without any of them.
+        /// A new voter fences only a majority of the former voters, although a write may have completed on the remaining voters alone.
         case sealQuorumIsMajority
         /// Two placements with the same members are treated as identical.
         case idWithoutHistory
-        /// A member of a voter list vouches for the earlier lists even though it never voted in that list.
+        /// A peer that never voted as a member of a voter list still reports on the earlier voter lists as if it had.
         case nonVotersSpeak
         /// A peer that releases a slot does not remember which voters took it over.
         case forgetsSuccessors

@@ -87,7 +87,7 @@ package struct ScriptedQuorum {
 
     // MARK: Time and messages
 
-    /// Advances the clock, then expires entries and runs a tick on each of `peers`.
+    /// Advances the clock. Each of `peers` then expires its entries and runs its periodic timer work.
     package mutating func advance(_ milliseconds: Int64, _ peers: [Int] = []) {
         quorum.now += milliseconds * 1_000_000
         for peer in peers where quorum.peers[peer].isAlive {

@@ -3,7 +3,7 @@ internal import PeerCacheTestTools
 
 /// Fault injection.
 extension SimulatedCluster {
-    /// How long after a fault its seat may still be declared dead, because the declaration may already have been in progress.
+    /// How long after a fault the affected process may still be declared dead, because a declaration may already be in progress.
     static let excusedAfter: Int64 = 30_000_000_000
 
     /// Injects a fault now, and reverts it later if it has a duration. Returns false if the fault had no target.
@@ -31,7 +31,8 @@ extension SimulatedCluster {
             after(pause) { $0.start(seat: seat) }
             return true
         case .clone(let seat, let other):
-            // Without a third peer, the clones would only meet each other, which looks like a peer reaching itself at a second address.
+            // Cloning needs a third peer. Otherwise the original and its clone would only meet each other, and each would conclude that it
+            // had reached itself at a second address.
             guard let number = process(on: seat), present.count > 1 else { return false }
             // The clone that detects the duplicate takes a new identity, and the old identity is declared dead.
             for seat in [seat, other] { disturb(seat, for: Self.excusedAfter) }
@@ -90,10 +91,11 @@ extension SimulatedCluster {
         return true
     }
 
-    /// Whether the cluster is so small that one peer that is cut off from a member is a large share of that member's observers.
+    /// Whether the cluster is so small that a single broken link may get a live member declared dead, because each member has few
+    /// observers.
     private var isSmall: Bool { scenario.peers < 5 }
 
-    /// Excuses declaring the seat's process dead for `duration` plus ``excusedAfter``.
+    /// Allows the seat's process to be declared dead without a violation, for `duration` plus ``excusedAfter``.
     func disturb(_ seat: Int, for duration: Int64) {
         guard seat < disturbedUntil.count else { return }
         disturbedUntil[seat] = max(disturbedUntil[seat], time + duration + Self.excusedAfter)

@@ -26,7 +26,7 @@ extension SimulatedCluster {
         onEvent?(peer.number, event)
     }
 
-    /// Handles a duplicate identity as the machine's owner must: by joining again with a new identity and a new machine.
+    /// Rejoins with a new identity and a new `GossipMachine`, as the library must when it detects a duplicate identity.
     private func restartWithNewIdentity(_ peer: SimulatedPeer) {
         if !cloned.contains(peer.id) { recordViolation("peer \(peer.number) wrongly detected a duplicate of its identity") }
         after(1_000_000) { cluster in
@@ -63,7 +63,7 @@ extension SimulatedCluster {
         for peer in peers where peer.isUp { compare(peer.machine.snapshot(), at: peer) }
     }
 
-    /// Checks a view against the peer's previous one. Both member lists are sorted by ID.
+    /// Checks a peer's membership view against its previous view. Both member lists are sorted by ID.
     private func compare(_ view: MembershipView, at peer: SimulatedPeer) {
         var known: [KnownMember] = []
         known.reserveCapacity(view.members.count)
@@ -134,7 +134,8 @@ extension SimulatedCluster {
         // The views must still agree after all timers from the last faults have fired, without further deaths in between.
         advance(by: 20_000_000_000)
         if healed != nil, !agrees { recordViolation("views diverged again after converging") }
-        // An accusation that never reached its target expires after at most 18 s, or 8 times that on a peer with poor local health.
+        // Wait for pending suspicions to expire. If the suspected member never hears of a suspicion, that takes up to 18 s, or 8 times as
+        // long on a peer with poor local health.
         if present.contains(where: { !peers[$0].machine.isQuiescent }) {
             _ = advance(upTo: 150_000_000_000, step: 250_000_000) { cluster in
                 cluster.present.allSatisfy { cluster.peers[$0].machine.isQuiescent }

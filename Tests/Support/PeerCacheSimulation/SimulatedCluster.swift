@@ -41,7 +41,7 @@ package final class SimulatedCluster {
     var effects: [GossipMachine.Effect] = []
     private var actions: [(SimulatedCluster) -> Void] = []
     let decoder = WireDecoder()
-    /// For each seat, the time until which a fault excuses declaring its process dead.
+    /// For each seat, the time until which its process may be declared dead without a violation, because of a recent fault.
     var disturbedUntil: [Int64] = []
 
     static let wallStart: UInt64 = 1_700_000_000_000
@@ -167,7 +167,7 @@ package final class SimulatedCluster {
     package func number(of id: PeerID) -> Int? { numbers[id] }
     package func isPaused(_ number: Int) -> Bool { peers[number].isPaused }
 
-    /// Whether all table digests are equal and each running process has exactly the running processes as its placed members.
+    /// Whether the cluster has converged: all member tables have the same digest, and each places exactly the running processes.
     package var agrees: Bool {
         let present = present
         guard let first = present.first else { return true }

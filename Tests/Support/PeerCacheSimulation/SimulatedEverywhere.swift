@@ -23,7 +23,8 @@ package struct SimulatedEverywhere {
         var version = 0
         /// The value that this instance sends to others.
         var sharedValue = Value(version: 0, schema: 0)
-        /// Represents the fields of the value's type. For every fourth seed, instances have different schemas, as during a deploy.
+        /// A number that stands for the fields of the value's type. For every fourth seed, it differs between instances, as during a
+        /// deploy.
         var schema = 0
         /// An increasing state number for each member, which is even if the member is present and odd if it is gone.
         var table: [PeerID: Int] = [:] { didSet { members = nil } }
@@ -45,7 +46,7 @@ package struct SimulatedEverywhere {
     private struct Call {
         var from: Int, to: Int
         var stamp: Stamp, digest: UInt64
-        /// The pending call that this call's sender answers once this call completes.
+        /// The ID of an incoming call that the sender put on hold to make this call. The sender answers it when this call completes.
         var answers: UInt64?
         var isSecond = false
     }
@@ -173,8 +174,8 @@ package struct SimulatedEverywhere {
         queue.push(.gossip(index), at: now + random.duration(40...120) * Self.millisecond)
     }
 
-    /// Merges a received table. Like the library, it ignores the death of a reachable member, because a peer that was partitioned considers
-    /// all others dead.
+    /// Merges a received member table. Like the library, it ignores a report that a reachable member is dead, because a peer that was
+    /// partitioned reports all other members as dead.
     private mutating func merge(_ table: [PeerID: Int], _ to: Int) {
         let accepted = table.filter { id, state in state % 2 == 0 || id == peers[to].id || !(index(of: id).map { reaches(to, $0) } ?? false)
         }
@@ -262,7 +263,7 @@ package struct SimulatedEverywhere {
             peers[reload.peer].machine.endReload()
             reloads.removeAll { $0.peer == reload.peer && $0.number == reload.number && $0.version == reload.version }
             guard isEverywhere else { continue }
-            // Repeat a superseded reload as the library does, but without a limit.
+            // If another load superseded this reload, reload again. The library does the same, but limits the number of attempts.
             if machine.isSuperseded {
                 reloads.append(Reload(peer: reload.peer, number: peers[reload.peer].machine.reload(), version: reload.version))
                 continue
@@ -363,7 +364,7 @@ package struct SimulatedEverywhere {
     }
 
     private mutating func show(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
-        // The load that started last must win, within the clock skew.
+        // A value may only be replaced by an older version if the two loads started within the clock skew of each other.
         if version < peers[index].version, loadStartTimes[before]! - loadStartTimes[stamp]! > 400 * Self.millisecond {
             fail("an instance reverted to an older value")
         }

@@ -63,7 +63,7 @@ extension SimulatedNetwork {
         }
     }
 
-    /// Accounts for pure acknowledgements on lossless links. One is counted only if no data is sent back within 40 ms.
+    /// Counts the bytes of standalone ACK packets on lossless links. An ACK is counted only if no data is sent back within 40 ms.
     private func accountForDelayedAck(_ stream: SimulatedStream, _ end: Int, isSending: Bool) {
         if let unacknowledgedSince = stream.ends[end].unacknowledgedSince, time - unacknowledgedSince > Self.acknowledgeDelay {
             wireBytes += Int64(Self.headerBytes)

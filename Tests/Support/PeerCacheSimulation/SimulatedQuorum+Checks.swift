@@ -12,7 +12,7 @@ extension SimulatedQuorum {
             let n = min(scenario.scheme.copies, table.members.count)
             return n - scenario.scheme.sealQuorum(of: n)
         }
-        // A slot may also stay unavailable because a peer that has never voted cannot vouch for a voter list.
+        // A peer that has never voted cannot report on earlier voter lists, so a slot may legitimately stay unavailable.
         let allHaveVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }
         if crashed <= toleratedCrashes.min() ?? 0, allHaveVoted, scenario.mutant == nil {
             problem = "\(nonVoting) slots are still not voting"

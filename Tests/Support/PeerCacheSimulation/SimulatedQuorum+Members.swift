@@ -59,7 +59,7 @@ extension SimulatedQuorum {
             for index in alive { side[index] = 0 }
             publish(alive, spread: 20)
         } else if scenario.splits, choice < 6, alive.count > scenario.scheme.copies {
-            // Some peers declare others dead, which remain reachable and are unaware of it.
+            // A subset of the peers declares the rest dead. The excluded peers remain reachable and do not learn of the declaration.
             let some = alive.shuffled(using: &random).prefix(Int.random(in: scenario.scheme.copies...alive.count, using: &random))
             publish(Array(some), spread: 20)
         } else if scenario.splits {

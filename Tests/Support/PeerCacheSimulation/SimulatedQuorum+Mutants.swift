@@ -9,7 +9,7 @@ extension SimulatedQuorum {
     var machineScheme: QuorumScheme {
         var scheme = scenario.scheme
         guard scenario.mutant == .sealQuorumIsMajority else { return scheme }
-        // Never lower a quorum below the correct scheme's, because that would be a different bug.
+        // Only raise the read and write quorums, because lowering them would inject a different bug.
         let majority = scheme.copies / 2 + 1
         (scheme.readFrom, scheme.ackedBy) = (max(scheme.readFrom, majority), max(scheme.ackedBy, majority))
         return scheme
@@ -24,7 +24,7 @@ extension SimulatedQuorum {
         }
     }
 
-    /// Whether enough voters of the new list have the same placement. If so, this peer also merges their entries.
+    /// Whether enough of the slot's current voters have this peer's placement. If so, this peer also merges their entries.
     private mutating func isPlacementAgreed(_ index: Int, _ slot: Slot) -> Bool {
         let placement = peers[index].machine.placement
         let others = placement.peers(of: slot, copies: scenario.scheme.copies).compactMap { id in
@@ -40,7 +40,7 @@ extension SimulatedQuorum {
         return true
     }
 
-    /// Whether a peer really merges a transfer batch from `other`. If not, its machine is still told that it did.
+    /// Whether a peer merges a transfer batch from `other`. A mutant may skip the merge but still report it to the `VoterMachine`.
     mutating func mergesBatch(_ index: Int, from other: Int) -> Bool {
         switch scenario.mutant {
         case .votesAtOnce: return false

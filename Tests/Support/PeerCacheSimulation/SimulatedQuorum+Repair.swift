@@ -3,9 +3,9 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Anti-entropy between voters. The simulator also repairs voters that do not differ, and its repair messages may arrive arbitrarily late.
+/// Simulates anti-entropy between voters. Repairs also run between voters whose data is equal, and may arrive arbitrarily late.
 extension SimulatedQuorum {
-    /// Makes a random voter fetch a bucket from another one, as it would after their digests differed twice.
+    /// Makes a random voter fetch a bucket from another voter, as the library does when two digest comparisons have found a difference.
     mutating func repair() {
         guard let key = keys.indices.randomElement(using: &random) else { return }
         let bucket = keys[key].id.bucket

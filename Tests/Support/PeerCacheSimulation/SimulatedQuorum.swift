@@ -21,11 +21,11 @@ package struct SimulatedQuorum {
         var hasVoted = false
         /// Whether the next write fails for lack of room.
         var rejectsNextWrite = false
-        /// The placement under which a mutant merged the other voters' entries. `source` is the only peer that a mutant accepts transfer
-        /// batches from.
+        /// The placement under which the `placementCheckOnly` mutant last merged the other voters' entries.
         var mergedUnder: UInt64?
+        /// The only peer from which the `syncFromOne` mutant accepts transfer batches.
         var source: Int?
-        /// For each key, the highest latest known stamp that was observed while the peer held the slot.
+        /// For each key, the highest stamp that the peer has known while holding the slot. The checks verify that it never decreases.
         var latestKnownStamps: [Stamp?]
     }
 

@@ -24,11 +24,10 @@ extension SimulatedReplicas {
     /// The time in nanoseconds after which a replicated write has either arrived or been reported as missed.
     private static let replicationDelayMax: Int64 = 10_000_000
 
-    /// Lowers the expectations after a crash. Writes that only the victim had are lost, so the newest write known to a live peer is the one
-    /// that must be kept.
+    /// Stops the checks from expecting writes that only the crashed peer had. They then expect the newest write that a live peer knows.
     ///
-    /// A fully replicated write must survive one crash. While slots are moving, however, old replicas may be released before new ones
-    /// exist.
+    /// Losing a fully replicated write in one crash is reported as a failure. The exception is a crash while slots are moving, because old
+    /// replicas may be released before new replicas exist.
     mutating func discardLostWrites(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in durableStamps.indices where durableStamps[key] > .zero {
@@ -77,22 +76,23 @@ extension SimulatedReplicas {
             guard let any = table.placed.first else { return }
             let replicaIndices = replicas(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
             let stamps = replicaIndices.map { storedEntry($0, key)?.stamp }
-            // Anti-entropy does not compare entries near a watermark, so a silently lost removal can leave an earlier one in its place.
+            // Replicas may hold different tombstones for a key if a removal was silently lost, because anti-entropy skips entries near the
+            // eviction watermark.
             let differOnlyInRemovals = scenario.silentLosses > 0 && replicaIndices.allSatisfy { storedEntry($0, key)?.row == nil }
             if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals {
                 problem = "key \(key): replicas \(replicaIndices) differ: \(stamps)"
             }
-            // With `ackedBy: 1`, an owner that is cut off loses its last writes, but the journal must remove the older values.
+            // With `ackedBy: 1`, an owner that is cut off loses its last writes. The caller's journal must still remove the older values.
             for (replica, stamp) in zip(replicaIndices, stamps) where scenario.sessions == 0 {
-                // The journal replaces a lost write by a removal just below it.
+                // The journal replaces a lost write with a tombstone whose stamp is just below the write's, so accept that stamp too.
                 guard let stamp, stamp < (scenario.splits || scenario.pauses ? newest[key].predecessor : newest[key]) else { continue }
-                // A value may expire or lose its tag before a repair or a merge delivers it. An older tombstone then stays, which reads
-                // as the miss that every other holder returns.
+                // A value may expire or be removed by tag before a repair delivers it to a replica, and likewise before a merge. That
+                // replica keeps an older tombstone, which is harmless because all replicas then return a miss.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
                 if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
                 problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(newest[key]) was acknowledged"
             }
-            // Clocks of two sides differ: the highest stamp wins.
+            // Skip the version check after partitions. The clocks of the two sides differ, so an older version may have the higher stamp.
             guard !scenario.splits, let owner = replicaIndices.first, let row = storedEntry(owner, key)?.row, row < confirmed[key] else {
                 continue
             }

@@ -1,8 +1,9 @@
 import PeerCacheCore
 internal import PeerCacheTestTools
 
-/// Keys without a data source. Counters are incremented by `update`, and no acknowledged increment may be lost or count twice. A session
-/// is a counter that is incremented once and then only read, until it is logged out.
+/// Simulates counters and sessions, which are keys without a data source. Counters are incremented by `update`, and every acknowledged
+/// increment must count exactly once. A session is a counter that is incremented once (the login) and then only read until it is removed
+/// (the logout).
 extension SimulatedReplicas {
     enum SessionUse { case increment, read, logout }
 
@@ -15,7 +16,7 @@ extension SimulatedReplicas {
         var changedAt: Int64 = 0
     }
 
-    /// With `ackedBy: 1`, crashes and partitions may lose increments.
+    /// Whether every acknowledged increment must survive. With `ackedBy: 1`, crashes and partitions may lose increments.
     private var countsAll: Bool { scenario.sessions > 0 || scenario.requiresDurability && !scenario.allowsStaleReads }
 
     // MARK: Callers
@@ -41,14 +42,14 @@ extension SimulatedReplicas {
 
     private mutating func chooseUse(of number: Int, by caller: Int) -> SessionUse? {
         let count = counts[number]
-        // Do not create a key in a separate group, because a key that the cluster lacks would survive the merge.
+        // An isolated peer must not create a key. The main cluster would have no entry to override it, so it would survive the merge.
         if count.acknowledgedCount == 0 { return isIsolated(caller) ? nil : .increment }
         if number < scenario.counters { return .increment }
-        // The peers' clocks differ, so a logout in another group must come well after the login.
+        // The peers' clocks differ, so an isolated peer waits a second after the login to ensure that its logout gets the higher stamp.
         if isIsolated(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
             return .logout
         }
-        // If the other cache's values are reloadable, even idle sessions must survive, so leave half of the sessions idle.
+        // Never read half of the sessions if the other caches have loaders. Their values are evicted first, so idle sessions must survive.
         return count.logout != nil || scenario.hasLoaders && number.isMultiple(of: 2) ? nil : .read
     }
 
@@ -73,7 +74,7 @@ extension SimulatedReplicas {
         if operation.use == .logout {
             counts[number].logout = .acknowledged
         } else if !isIsolated {
-            // An increment in another group started from a false miss, so it must not count.
+            // Count only increments in the main cluster. An isolated peer does not have the counter, so it increments from zero.
             counts[number].acknowledgedCount += 1
             statistics.counted += 1
         }

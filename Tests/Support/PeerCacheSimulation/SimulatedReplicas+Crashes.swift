@@ -68,8 +68,10 @@ extension SimulatedReplicas {
         if !peers[operation.caller].safety.journal.record(entry, at: peers[owner].id) { problem = "a journal is full" }
     }
 
-    /// Runs every 100 ms. As an owner, the peer checks that its replicas have received its writes. As a caller, it polls the owners for
-    /// their progress and replays the journal entries of departed owners to their successors.
+    /// Runs a peer's replication checks, every 100 ms.
+    ///
+    /// As an owner, the peer checks that its replicas have received its writes. As a caller, it polls the owners for their replication
+    /// progress. If an owner has departed, the peer replays the journal entries for that owner's keys to the new owners.
     mutating func followWrites(_ index: Int) {
         guard peers[index].isAlive else { return }
         queue.push(.follow(index), at: now + 100_000_000)
@@ -94,7 +96,7 @@ extension SimulatedReplicas {
         for entry in entries { replay(index, entry, 0) }
     }
 
-    /// A peer learns that it has been declared dead.
+    /// Tells a peer that the cluster has declared it dead.
     mutating func returned(_ index: Int) {
         step(index, .returned)
         if peers[index].version >= 0 { replayJournal(index, holdsLease: false) }

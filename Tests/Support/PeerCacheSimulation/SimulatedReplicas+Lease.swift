@@ -16,7 +16,7 @@ extension SimulatedReplicas {
         return now < end || scenario.mutant == .ignoresLease && peers[index].lease.generation > 0
     }
 
-    /// How long a minority waits before it serves again. In scenarios with sessions, partitions heal long before that.
+    /// How long the minority side of a partition waits before it serves again. In scenarios with sessions, partitions heal much sooner.
     var isolationTimeout: Duration {
         scenario.mutant == .minorityContinues ? .zero : scenario.sessions > 0 ? .seconds(60) : .milliseconds(800)
     }

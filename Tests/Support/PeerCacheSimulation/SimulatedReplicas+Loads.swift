@@ -5,7 +5,7 @@ internal import PeerCacheTestTools
 
 /// Simulates loads at owners and at callers, failing loaders, and the stale values that are served when a load fails.
 extension SimulatedReplicas {
-    /// The TTL of a value, in milliseconds. `staleWindowTicks` is the stale window that follows it, in ticks.
+    /// The TTL of a value, in milliseconds. `staleWindowTicks` is how long an expired value is kept, in the store's time unit.
     static let ttlMilliseconds: Int64 = 1_500
     static let staleWindowTicks: UInt32 = 300
 

@@ -30,12 +30,12 @@ extension SimulatedReplicas {
         queue.push(.follow(peers.count - 1), at: now + 100_000_000)
     }
 
-    /// The latest member table of the main cluster, ignoring those of separate groups.
+    /// The latest member table of the main cluster. Tables of new peers that have not found the cluster yet are ignored.
     var table: Table? { tables.last { !$0.isIsolated } }
 
     func isIsolated(_ index: Int) -> Bool { peers[index].version >= 0 && tables[peers[index].version].isIsolated }
 
-    /// Whether a peer has stopped searching and runs its own cluster until it meets the others.
+    /// Whether a new peer has stopped searching for the main cluster and is running a separate cluster.
     func hasFoundedOwnGroup(_ index: Int) -> Bool { isIsolated(index) && !peers[index].isSearching }
 
     mutating func publish(placed: [Int], present: [Int], isIsolated: Bool = false, digest: UInt64? = nil) {
@@ -52,7 +52,7 @@ extension SimulatedReplicas {
         let table = tables[version]
         peers[index].version = version
         defer { followMembers(index, table) }
-        // A peer that was paused missed the intermediate tables, so its placement may be unchanged.
+        // A paused peer skips the tables that were published during its pause, so the new table may have the placement that it already has.
         if table.placement.digest == peers[index].placement.digest { return }
         trace?("\(now / 1_000_000) peer \(index) learns table \(version)")
         let present = table.present.filter { $0 != index && peers[$0].isAlive }.map { peers[$0].id }.sorted()
@@ -122,7 +122,7 @@ extension SimulatedReplicas {
     /// Partitions the network. Each side soon declares the other dead.
     private mutating func split(_ members: [Int]) {
         (isSplit, splitAt) = (true, now)
-        // These writes may not have reached their replicas yet.
+        // Stop expecting writes from the last 10 ms to survive, because they may not have reached their replicas yet.
         for key in newest.indices where now - confirmedAt[key] < 10_000_000 { newest[key] = .zero }
         statistics.splits += 1
         for index in members { side[index] = Int.random(in: 0..<2, using: &random) }

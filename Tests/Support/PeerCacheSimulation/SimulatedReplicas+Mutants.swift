@@ -6,15 +6,15 @@ extension SimulatedReplicas {
         case servesDuringTakeover
         /// Rule 2: an owner does not notice that its lease has lapsed.
         case ignoresLease
-        /// Rule 3: a peer that has lost the majority continues at once.
+        /// Rule 3: a peer that is cut off from the majority keeps serving without waiting.
         case minorityContinues
         /// Rule 3: a starting peer serves while it is still searching for its cluster.
         case servesWhileSearching
-        /// Rule 4: a write that was derived from a false miss removes the established group's value.
+        /// Rule 4: when two groups merge, a write by a new group that did not have the key removes the established group's value.
         case mergeDropsEstablishedValues
         /// Rule 5: reloadable values are not evicted first.
         case evictsWithoutPreference
-        /// Rule 5: replicas do not count the owner's reads.
+        /// Rule 5: reads at the owner do not protect the replicas' entries from eviction.
         case replicasIgnoreReads
         /// Rule 6: a placement change gives a call a new deadline.
         case restartsDeadline

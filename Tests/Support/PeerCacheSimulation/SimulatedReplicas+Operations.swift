@@ -211,7 +211,8 @@ extension SimulatedReplicas {
         noteInJournal(operation, stamp, at: owner)
         isBeingWritten[operation.key] = false
         if peers[owner].hasCrashed, !isKnown(operation.key, stamp) { return }
-        // A minority acknowledges writes until its lease ends. The merge may discard those values, but it must keep the removals.
+        // The minority side of a partition acknowledges writes until its lease ends. When the partition heals, those values may be
+        // discarded, so do not expect them to survive. Removals must survive.
         if isSplit, operation.row != nil, now - splitAt < Self.failureDetection { return }
         newest[operation.key] = max(newest[operation.key], stamp)
         if !peers[owner].hasCrashed || scenario.ackedBy > 1 { durableStamps[operation.key] = newest[operation.key] }
@@ -237,14 +238,14 @@ extension SimulatedReplicas {
     func isServing(_ index: Int, _ key: Int) -> Bool { access(index, key).isServing }
 
     mutating func admitRequest(_ index: Int, _ key: Int, from caller: Int? = nil) -> Bool {
-        // A peer learns of the cluster when it accepts a member's connection, so the cluster's requests never reach a separate group.
+        // An isolated peer serves only its own calls. In the library, accepting a connection from a cluster member ends the isolation.
         if isIsolated(index), caller != index { return false }
         let admission = access(index, key).admit(isOwner: isOwner(index, key))
         if admission == .takingOver { step(index, .demand(SlotSet([slot(key)]))) }
         return admission == .admitted
     }
 
-    /// Reads a key for a caller, which counts as a use of its entry.
+    /// Reads a key for a caller. The eviction policy counts the read as an access.
     func read(_ index: Int, _ key: Int) -> Int? {
         let row = storedEntry(index, key, countsAsUse: true)?.row
         if row != nil { peers[index].recentReads.record(id(key)) }
@@ -266,7 +267,7 @@ extension SimulatedReplicas {
             if countsAsUse {
                 store.visit(id, bytes.bytes, now: now) { info, value in found = (info.stamp, value.withUnsafeBytes { Self.row($0) }) }
             } else if info.expiry.map({ !now.isAtOrAfter($0) }) ?? true {
-                // A check must not save an entry from eviction.
+                // Read through the bucket, which does not count as an access, so that the simulator's checks do not affect eviction.
                 _ = store.readBucket(id.bucket, now: tick(index), withExpired: true, valueBytesMax: { .max }) { _, other, info, content in
                     if let content, other.elementsEqual(bytes) { found = (info.stamp, Self.row(info.split(content).value)) }
                 }

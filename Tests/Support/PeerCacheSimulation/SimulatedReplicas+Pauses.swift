@@ -2,8 +2,8 @@ internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// Simulates a stopped process. The other peers declare it dead and continue without it. When it resumes, it is unaware of that, and the
-/// cluster returns to the placement that the peer still has.
+/// Simulates a paused process. The other peers declare the paused peer dead and continue without it. The peer resumes unaware of this, and
+/// the cluster then returns to the placement from before the pause.
 extension SimulatedReplicas {
     struct Pause {
         let peer: Int
@@ -32,8 +32,8 @@ extension SimulatedReplicas {
         publish(placed: others, present: others)
     }
 
-    /// With `ackedBy: 1`, an owner that is cut off loses a write that no replica has received. The journal must still replace the older
-    /// value by a removal just below the write.
+    /// Allows the owner's latest write to be lost if no replica has received it, which can happen with `ackedBy: 1`. The checks then expect
+    /// the caller's journal to replace the older value with a tombstone whose stamp is just below the lost write's.
     mutating func allowLossIfUnreplicated(_ owner: Int, has key: Int) {
         guard scenario.ackedBy == 1, now - confirmedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
         else { return }
@@ -58,11 +58,11 @@ extension SimulatedReplicas {
         }
         let members = table.placed + [pause.peer]
         publish(placed: members, present: members, digest: peers[pause.peer].placement.digest)
-        // The other peers notify it that it was declared dead some time before they place it again.
+        // The resumed peer learns that it was declared dead some time before it is given slots again.
         queue.push(.returned(pause.peer), at: now)
     }
 
-    /// Checks that a miss at an owner that has the complete slot does not reveal a lost write.
+    /// Reports a failure if an owner misses on a key whose acknowledged write it should have.
     mutating func checkMiss(_ index: Int, _ key: Int) {
         if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == confirmed[key], durableStamps[key] > .zero {
             problem = "key \(key): its owner \(index) lacks a write that two replicas acknowledged, at \(now / 1_000_000) ms"

@@ -1,12 +1,13 @@
 internal import PeerCacheTestTools
 
-/// Faults that must lose no session and no increment. They come one at a time, each after the cluster has settled.
+/// Injects faults that every session and every increment must survive. Each fault starts only after the cluster has settled.
 extension SimulatedReplicas {
     private enum Fault: CaseIterable { case join, startAlone, leave, crash, pause, partition }
 
     mutating func injectSessionFault(_ table: Table) throws {
         guard table.present.count == table.placed.count, let victim = table.placed.randomElement(using: &random) else { return }
-        // A full store without loaders evicts by recency alone, and a joining peer may receive more than fits between two reads.
+        // Without loaders, inject only leaves and crashes. A full store then evicts by recency alone, so a joining peer could receive
+        // enough data between two reads of a session to evict that session.
         let faults: [Fault] = scenario.hasLoaders ? Fault.allCases : [.leave, .crash]
         let duration = Int64.random(in: 1_200_000_000..<3_500_000_000, using: &random)
         checkSessionCopies()
@@ -56,7 +57,7 @@ extension SimulatedReplicas {
         publish(placed: members, present: members)
     }
 
-    /// In a settled cluster, every holder has every session that is protected from eviction, and none that has been logged out.
+    /// Checks that in a settled cluster every replica has all active sessions, and that no replica has a logged-out session.
     mutating func checkSessionCopies() {
         guard let table, scenario.sessions > 0, problem == nil else { return }
         for (number, count) in counts.enumerated().suffix(scenario.sessions) where count.acknowledgedCount > 0 {

@@ -34,7 +34,7 @@ extension SimulatedReplicas {
         for _ in group { try addPeer() }
         statistics.joins += count
         if count == 1, Bool.random(using: &random) { return mergeGroup(group) }
-        // Until the group meets the cluster, it owns all slots and has no entries.
+        // Until the new peers find the cluster, they form a separate group that owns all slots and has no entries.
         statistics.isolatedJoins += count
         publish(placed: group, present: group, isIsolated: true)
         queue.push(.mergeGroup(group), at: soon(800))

@@ -12,7 +12,7 @@ extension SimulatedReplicas {
         let caller: Int
         /// The new row version of each changed key.
         let versions: [Int: Int]
-        /// `nil` while the clocks are being read.
+        /// The progress of the removal, or nil while the caller is still reading the members' clocks.
         var rounds: RemovalRounds?
         /// Whether the clock of at least one member could not be read.
         var lacksClock = false
@@ -47,7 +47,7 @@ extension SimulatedReplicas {
         peers[caller].placement.members.compactMap { member in peers.firstIndex { $0.id == member.id } }.filter { $0 != caller }
     }
 
-    /// Queries all members, because each response carries its sender's clock.
+    /// Reads the clocks of all members by sending each an empty request. Every response carries its sender's clock.
     private mutating func requestClocks(_ id: OperationID) {
         guard let call = removals[id] else { return }
         for member in members(of: call.caller) { send(call.caller, member, .askClock(id)) }

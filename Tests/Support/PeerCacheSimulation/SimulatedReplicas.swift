@@ -51,15 +51,16 @@ package struct SimulatedReplicas {
         package var callersLoad = false
         /// The number of replicas, including the owner, that store a write before it is acknowledged.
         ///
-        /// Above 1, a crash must not lose an acknowledged write, even if the owner's last messages reach only some replicas and one replica
-        /// stalls in the meantime.
+        /// If it is above 1, acknowledged writes must survive a crash of the owner. This holds even if the owner's last messages reach only
+        /// some replicas and one replica stalls in the meantime.
         package var ackedBy = 1
-        /// The number of sessions. If there are any, they and the counters are in the last cache, which has no data source and is
-        /// acknowledged by two peers, and the faults come one at a time (`SimulatedReplicas+Sessions.swift`).
+        /// The number of sessions. If it is not zero, faults are injected one at a time (`SimulatedReplicas+Sessions.swift`).
+        ///
+        /// The sessions and the counters are then stored in the last cache, which has no data source and uses `ackedBy: 2`.
         package var sessions = 0
-        /// The size of the other caches' values.
+        /// The size of the values in all caches except the session cache.
         package var valueBytes = 0
-        /// Whether the stores may treat the other caches' values as reloadable.
+        /// Whether all caches except the session cache have loaders, so that the stores may treat their values as reloadable.
         package var hasLoaders = true
         package var policy = PolicyKind.lru
         package var mutant: Mutant?
@@ -133,11 +134,10 @@ package struct SimulatedReplicas {
             (hasLoaders, policy) = (seed % 2 == 0, seed % 4 < 2 ? .lru : .tinyLFU)
         }
 
-        /// Whether the checks require acknowledged writes to survive. A crash may lose a write that only one peer had, but no other fault
-        /// may lose one.
+        /// Whether the checks require acknowledged writes to survive. The only permitted loss is a write that only a crashed peer had.
         ///
-        /// Scenarios without surges may lose more messages, and a replica that is notified of a loss during its owner's takeover drops its
-        /// entries.
+        /// This is false for some scenarios without surges, because they may lose more messages. A replica drops its entries if it learns
+        /// of a lost message while the owner is taking over the slot.
         var requiresDurability: Bool {
             sessions == 0 && !splits && silentLosses == 0 && tags == 0 && !expires
                 && (surges || pauses || !allowsStaleReads && (waitsUntilSettled || losses == 0))
@@ -151,7 +151,7 @@ package struct SimulatedReplicas {
     package struct Statistics: Sendable {
         package var hits = 0
         package var loads = 0
-        /// Reads that were served by the source of a takeover.
+        /// Reads that a slot's previous owner served during a takeover.
         package var warm = 0
         package var lapses = 0
         package var joins = 0
@@ -167,12 +167,14 @@ package struct SimulatedReplicas {
         package var pages = 0
         package var repairs = 0
         package var failures = 0
-        /// Acknowledged increments. `overtaken` counts those that conflicted with another write.
+        /// Acknowledged increments.
         package var counted = 0
+        /// Increments that conflicted with another write.
         package var overtaken = 0
         package var tagRemovals = 0
-        /// Failed loads. `expiredHits` counts those for which a stale value was served.
+        /// Failed loads.
         package var failedLoads = 0
+        /// Failed loads for which a stale value was served.
         package var expiredHits = 0
         /// How often all replicas were checked in a settled cluster.
         package var checks = 0
@@ -240,7 +242,7 @@ package struct SimulatedReplicas {
         case renew(sentAt: Int64), renewed(sentAt: Int64)
         case apply(key: Int, Stamp, row: Int?)
         case get(OperationID, key: Int), write(OperationID, key: Int, row: Int?, seen: Stamp?)
-        /// A read of a slot that is being taken over, between the owner and the source of the transfer.
+        /// During a takeover, the new owner forwards a read to the slot's previous owner with `fetch`, and gets `fetched` in response.
         case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
         case got(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), overtaken(OperationID)
         /// `isApart` is true if the owner belonged to a group that had not met the cluster.
@@ -260,7 +262,7 @@ package struct SimulatedReplicas {
 
     enum Response {
         case bytes([UInt8]), disagrees, notHeld
-        /// In the library, the tag removals precede the report on the same connection.
+        /// A response to a takeover request, with the sender's tag removals. The library sends the removals first, on the same connection.
         case report([UInt8], tagRemovals: [CacheIndex: [TagRemovalRecord]])
     }
 
@@ -314,9 +316,9 @@ package struct SimulatedReplicas {
     var started = 0
     /// The data source, which has a version for each key and records whether its row exists.
     var rows: [(version: Int, exists: Bool)]
-    /// For each key, the newest version whose write or removal was acknowledged and not lost with all of its replicas.
+    /// For each key, the newest version whose write or removal was acknowledged. It is reset if all replicas of that write are lost.
     var confirmed: [Int]
-    /// For each key, the highest stamp of an acknowledged write or removal that was not lost with all of its replicas.
+    /// For each key, the highest stamp of an acknowledged write or removal. It is lowered if all replicas of that write are lost.
     var newest: [Stamp]
     /// The stamps from ``newest`` that must not be lost.
     var durableStamps: [Stamp]
@@ -330,7 +332,7 @@ package struct SimulatedReplicas {
     var stall: Stall?
     /// The writes that are waiting for acknowledgements from replicas.
     var unconfirmed: [OperationID: PendingWrite] = [:]  // Never iterated, to keep runs deterministic.
-    /// The stamps that all replicas in the remaining cluster had when a paused peer resumed.
+    /// For each key, the stamp that all of its replicas had when a paused peer resumed, not counting the paused peer.
     var stampsAtResume: [Stamp]
     /// The time of each key's last acknowledged write.
     var confirmedAt: [Int64]

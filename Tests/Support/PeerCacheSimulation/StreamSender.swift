@@ -105,7 +105,8 @@ struct StreamSender {
         return nil
     }
 
-    /// Grows the window if it limits sending. It doubles per round trip below the threshold and grows by one segment above it.
+    /// Grows the congestion window if it limits sending. Per round trip, the window doubles during slow start and otherwise grows by one
+    /// segment.
     private mutating func grow(by advanced: Int, wasInFlight: Int) {
         if window < threshold {
             if window < 2 * wasInFlight { window = min(256, window + advanced) }

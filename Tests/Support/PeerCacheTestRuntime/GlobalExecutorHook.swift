@@ -3,8 +3,9 @@ import PeerCacheTransport
 
 /// Keeps unstructured tasks on the ``TestRuntime`` that started them.
 ///
-/// `Task {}` and `Task.detached` do not inherit a task executor preference, so they would run on the global executor, where the runtime cannot
-/// see them. The Swift runtime has a hook for that executor. Jobs that are enqueued by any other thread pass through unchanged.
+/// `Task {}` and `Task.detached` do not inherit a task executor preference, so they would run on the global executor, outside the test
+/// runtime. This type redirects them through Swift's hook for the global executor. Jobs that are enqueued from outside a test runtime's
+/// thread pass through unchanged.
 enum GlobalExecutorHook {
     private typealias Enqueue = @convention(thin) (UnownedJob) -> Void
     private typealias Hook = @convention(thin) (UnownedJob, Enqueue) -> Void
@@ -17,7 +18,7 @@ enum GlobalExecutorHook {
         }
         hook.assumingMemoryBound(to: Hook?.self).pointee = { job, enqueueGlobally in
             guard let runtime = CurrentRuntime.simulated as? TestRuntime, !runtime.isFinished else { return enqueueGlobally(job) }
-            // Two zero words are the ABI's reference to the generic executor, which the global executor also runs its jobs on.
+            // Run the job on the generic executor, as the global executor would. The ABI represents that executor as two zero words.
             runtime.execute { job.runSynchronously(on: unsafeBitCast((0, 0), to: UnownedSerialExecutor.self)) }
         }
     }()

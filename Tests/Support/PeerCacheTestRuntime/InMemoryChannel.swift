@@ -137,7 +137,7 @@ extension InMemoryChannel: ChannelCore {
         if mode == .output { return }
         loop.removeCleanUp(for: self)
         if wasActive { pipeline.fireChannelInactive() }
-        // As in NIO, the handlers are removed later because one of them may be the caller.
+        // As in NIO, remove the handlers later, because a handler may be calling this method.
         loop.execute {
             self.readAll()
             self.removeHandlers(pipeline: self.pipeline)

@@ -94,7 +94,7 @@ final class InMemoryEventLoop: SimulatedEventLoop {
         if isShutDown { execute(cleanUp) }
     }
 
-    /// Returns false if the clean-up was removed before.
+    /// Unregisters a clean-up action. Returns false if the action was no longer registered.
     @discardableResult
     func removeCleanUp(for resource: AnyObject) -> Bool {
         state.withLock { $0.cleanUps.removeValue(forKey: ObjectIdentifier(resource)) } != nil
@@ -114,7 +114,7 @@ final class InMemoryEventLoop: SimulatedEventLoop {
 
     func shutdownGracefully(queue: DispatchQueue, _ callback: @escaping @Sendable ((any Error)?) -> Void) {
         shutDown()
-        // The callback ignores `queue`, because it would resume a task outside the runtime.
+        // Ignore `queue`, because calling back on it would resume a task outside the test runtime.
         execute { callback(nil) }
     }
 }

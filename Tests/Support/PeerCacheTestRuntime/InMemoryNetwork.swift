@@ -7,7 +7,8 @@ import PeerCacheTransport
 final class InMemoryNetwork: Sendable {
     private struct State {
         var listeners: [Int: InMemoryChannel] = [:]
-        /// Below the system's ephemeral ports, because tests use some of those as addresses that refuse connections.
+        /// Simulated ports start below the system's ephemeral range, because tests use ports in that range as addresses that refuse
+        /// connections.
         var lastEphemeralPort = 10_000
     }
 

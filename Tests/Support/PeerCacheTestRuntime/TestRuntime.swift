@@ -24,7 +24,7 @@ package final class TestRuntime: Sendable {
     private struct State {
         var now = TestRuntime.startNanoseconds
         var ready = CircularBuffer<Work>()
-        /// Includes cancelled timers, which have no entry in `timerWork`.
+        /// The scheduled timers. A cancelled timer stays in the heap but has no entry in `timerWork`.
         var timers = Heap<Timer>()
         var timerWork: [Timer: Work] = [:]
         var timerCount = 0
@@ -114,7 +114,7 @@ package final class TestRuntime: Sendable {
 
     func cancel(_ timer: Timer) { _ = state.withLock { $0.timerWork.removeValue(forKey: timer) } }
 
-    /// Changes the state and starts the thread if necessary. The thread exits whenever it has nothing to do, so there is at most one.
+    /// Changes the state and starts the runtime's thread unless it is running. The thread exits whenever it has nothing to do.
     private func update<Result>(_ change: (inout State) -> Result) -> Result {
         let (result, hadThread) = state.withLock { state in
             defer { state.hasThread = true }

@@ -38,7 +38,8 @@ final class ScriptedPeer: Sendable {
     }
 
     /// Joins the cluster of `peer` while `body` runs. The scripted peer owns keys if `weight` is not zero.
-    /// Its ID sorts before all others, so its connection is the one that is kept when `peer` dials back.
+    ///
+    /// The scripted peer's ID sorts before all others, so if `peer` dials back, the connection that the scripted peer opened is kept.
     static func join(
         _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
         answer: @escaping Responder = { _, _ in false },

@@ -12,7 +12,8 @@ package struct RandomMessages {
     package var keysMax = 5
     /// The member IDs to use in messages. There are only a few, so that member tables stay small.
     package var memberIDs = (1...8).map { PeerID(high: 0xA0, low: $0) }
-    /// The addresses that member records advertise. A running peer dials them, so a test with such a peer must set ports that it owns.
+    /// The addresses that member records advertise. A running peer dials them, so a test that runs a peer must use ports that the test
+    /// owns.
     package var addresses = (1...8).map { PeerAddress(host: "127.0.0.\(1 + $0)", port: $0) }
 
     package init() {}
@@ -60,7 +61,7 @@ package struct RandomMessages {
         request.stamp = stamp(using: &random)
         request.flags = UInt32(random.next() % 8) | (random.next() % 2 == 0 ? RequestFlags.near.rawValue : 0)
         if random.next() % 8 == 0 { request.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1) }
-        // Set only one of the two, because earlier versions read the lease from the placement field.
+        // Set either the lease or the placement, because earlier versions read the lease from the placement field.
         if request.kind == .fill { request.lease = max(1, number(using: &random)) } else { request.placement = number(using: &random) }
         request.scheme = UInt32(truncatingIfNeeded: number(using: &random))
         request.tags = tags(using: &random)

@@ -131,8 +131,8 @@ struct CrashScenarios {
         return [GossipMeasurement("alive.\(size).inbound-refused", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
-    /// Simulates a peer whose sidecar proxy resets its connections and briefly refuses new ones. No peer may be declared dead, least of all
-    /// by the affected peer.
+    /// Simulates a peer whose sidecar proxy resets its connections and briefly refuses new connections. No peer may be declared dead. In
+    /// particular, the affected peer must not conclude that the other peers have crashed.
     private func ownSidecar(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 10)
         let wrong = falsePositives(lab(size, 0), runs: runs) { seat, cluster in

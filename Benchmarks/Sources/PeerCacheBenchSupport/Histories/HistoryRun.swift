@@ -35,9 +35,10 @@ public struct HistoryRun: Sendable {
         public init() throws { placements = try PlacementCache() }
     }
 
-    /// Returns the default profile for a seed. Most seeds cycle through the strict profiles, because the others take 200 times as long.
+    /// Returns the default profile for a seed. Most seeds get a strict profile, because the other profiles take 200 times as long to run.
     public static func profile(of seed: UInt64) -> String {
-        // The moduli are primes, so they do not bias the choices that a scenario derives from its seed. A surge takes seconds to run.
+        // The moduli are primes, so they do not bias the choices that a scenario derives from its seed. The `surge` profile takes seconds
+        // to run.
         if seed % 787 == 0 { return "surge" }
         if seed % 499 == 0 { return "full" }
         if seed % 181 == 0 { return "sessions" }
@@ -63,8 +64,8 @@ public struct HistoryRun: Sendable {
             if profile == "full" { scenario = .init(full: seed) }
             if profile == "fast" {
                 (scenario.operations, scenario.changesEvery) = (300, 50..<400)
-                // Disable partitions, because an owner that loses its sources in successive partitions discards the writes that it accepted
-                // in between.
+                // Disable partitions. If successive partitions cut a new owner off from the previous owners of a slot, the new owner
+                // discards the writes that it accepted between the partitions.
                 scenario.splits = false
             }
             var simulation = try SimulatedReplicas(replicaMutant?.scenario(seed: seed) ?? scenario)

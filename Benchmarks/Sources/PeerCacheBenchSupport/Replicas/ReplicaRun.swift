@@ -11,7 +11,7 @@ public struct ReplicaRun: Sendable {
     public let hits: Int
     /// The number of loader calls.
     public let loads: Int
-    /// The number of reads that were forwarded to the source of a takeover and served from there.
+    /// The number of reads that a slot's previous owner served while the new owner was taking over the slot.
     public let warmHits: Int
     /// The number of peers that joined.
     public let joins: Int

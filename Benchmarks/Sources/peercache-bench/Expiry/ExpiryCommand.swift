@@ -40,7 +40,7 @@ struct ExpiryCommand: AsyncParsableCommand {
         for round in 1...rounds {
             for policy in try StoreSubject.Policy.list(policies) {
                 Report.progress("expiry, \(policy.rawValue): round \(round) of \(rounds)")
-                // A round takes too long to retry. Instead, the report shows how much other processes interfered.
+                // Do not repeat a round that other processes disturbed, because a round takes too long. The report shows the interference.
                 let result = try await quiet.measure(attempts: 1) { try await self.round(policy, workload, keys) }
                 let name = "expiry.\(policy.rawValue)"
                 for (percentile, label) in [(50.0, "p50"), (99.0, "p99"), (99.9, "p99.9"), (99.99, "p99.99"), (100.0, "max")] {

@@ -34,8 +34,8 @@ final class MaintenanceThread: Sendable {
 }
 
 extension Clock {
-    /// The time at which ``nanoseconds`` was 0, in milliseconds since 1970. It avoids reading a second clock, which would double the cost
-    /// of timing an operation.
+    /// The wall-clock time at which ``nanoseconds`` was 0, in milliseconds since 1970. With this offset, one clock reading gives both
+    /// monotonic and wall-clock time. A second reading would double the cost of timing an operation.
     private static let origin = milliseconds - nanoseconds / 1_000_000
 
     /// Converts a reading of ``nanoseconds`` to milliseconds since 1970.

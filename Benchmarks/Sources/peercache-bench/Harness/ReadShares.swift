@@ -1,6 +1,6 @@
 import PeerCache
 
-/// A snapshot of how many reads each source has served, summed over the calling peers.
+/// A snapshot of the read counts of the calling peers, broken down by where each read was served.
 struct ReadShares {
     private var near: UInt64 = 0, own: UInt64 = 0, peer: UInt64 = 0, absent: UInt64 = 0
 
@@ -14,7 +14,7 @@ struct ReadShares {
         }
     }
 
-    /// Adds each source's percentage of the reads since `before` to the measurements.
+    /// Adds to the measurements what percentage of the reads since `before` was served from each place.
     func add(since before: ReadShares, _ name: String, into measurements: inout Measurements) {
         let parts: [(String, UInt64)] = [
             ("near", near - before.near), ("ownStore", own - before.own), ("peer", peer - before.peer),

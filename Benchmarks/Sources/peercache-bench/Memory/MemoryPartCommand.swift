@@ -81,7 +81,8 @@ struct MemoryPartCommand: AsyncParsableCommand {
 
     private static let watchSeconds = 10.0
 
-    /// Halves the limit under load and monitors the resident memory. A result of ten seconds means that it never reached the target.
+    /// Halves the memory limit under load and measures how long the resident memory takes to shrink to its target. A result of ten seconds
+    /// means that the memory never reached the target.
     private func halved(_ policy: StoreSubject.Policy) async throws -> [MemoryMeasurement] {
         let limit = shape.limitMegabytes << 20, value = Workload.value(bytes: shape.valueBytes)
         let before = ResidentMemory.exact()

@@ -32,8 +32,8 @@ enum Headlines {
         try page.replacingCharacters(in: start.upperBound..<stop.lowerBound, with: text).write(to: url, atomically: true, encoding: .utf8)
     }
 
-    /// Describes the machine once per commit, because a partial run leaves older results in place. It lists only the versions of systems
-    /// that appear in the table.
+    /// Describes the benchmark machine once for each measured commit, because a partial run leaves results of older commits in place. Each
+    /// description lists only the versions of the systems that appear in the table.
     private static func machines(_ all: [ComparisonResult]) -> String {
         var lines: [(commit: String, machine: Machine)] = []
         for result in all where rows.contains(where: { $0.metric.hasPrefix(result.heading.comparison + ".") }) {
@@ -84,7 +84,7 @@ enum Headlines {
                 case "1/s": (1.0, "/s")
                 default: (1.0, unit)
                 }
-            // Do not round small values to zero, because one load in 100,000 is different from none.
+            // Do not round small values to zero, because a rate of one load in 100,000 must not look like no loads at all.
             let rounded = number == 0 ? "0" : number < 0.01 ? "\(number)" : Report.text(number / scale)
             text = "\(rounded) \(scaledUnit)"
             value = (Double(rounded) ?? number / scale) * scale

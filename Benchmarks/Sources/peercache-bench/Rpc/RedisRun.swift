@@ -12,8 +12,8 @@ final class RedisRun: Baseline {
     private let isCluster: Bool
     private let keys: Int
     private let valueBytes: Int
-    /// The last measured requests per second for each command and client count. It determines how many requests fill the next run's
-    /// duration.
+    /// The most recent requests per second for each command and client count. The next run uses this rate to convert its duration into a
+    /// number of requests.
     private var pace: [String: Double] = [:]
 
     /// Starts and fills the servers. Returns nil if the system is not installed.
@@ -57,7 +57,7 @@ final class RedisRun: Baseline {
         }
     }
 
-    /// Sets random keys with ten times as many requests as there are keys, which misses about 1 key in 20,000.
+    /// Fills the servers by setting random keys. It sends ten requests per key, which leaves about 1 key in 20,000 unset.
     private func fill() throws { _ = try benchmark(["-t", "set", "-P", "16"], clients: 10, requests: keys * 10) }
 
     func name(of operation: RpcLoad.Operation, callers: Int) -> String? {

@@ -112,7 +112,7 @@ struct RpcCommand: AsyncParsableCommand {
             for rival in rivals {
                 guard let result = try rival.result(operation, callers: callers, seconds: seconds) else { continue }
                 baseline.append(result)
-                // Let the other system finish its cleanup, which runs on the same cores.
+                // Let the system that was just measured finish its cleanup, because all systems share the same cores.
                 try await Task.sleep(for: .milliseconds(200))
             }
             if operation == .set, let waited = try await waiting?.run(clients: callers, seconds: seconds) {

@@ -35,7 +35,8 @@ struct RpcLoad: Sendable {
         }
     }
 
-    /// Repeats `operation` in each caller. It reads the clock only once per operation, because the end of one is the start of the next.
+    /// Repeats `operation` in each caller. The clock is read only once per operation, because each operation starts when the previous
+    /// operation ends.
     func repeated(
         callers: Int, on executor: Executor = .global, round: Int, _ operation: @escaping @Sendable (inout KeyPicker) async throws -> Void
     ) async throws -> TimedLatencies {

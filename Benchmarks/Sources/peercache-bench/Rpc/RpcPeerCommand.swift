@@ -62,8 +62,10 @@ struct RpcLoadRequest: Codable {
 
 /// Selects the caches that the benchmark's peers register.
 enum RpcKind: String, ExpressibleByArgument {
-    /// `fast` has one cache with a single copy, and `strict` has one strict cache. `copies` adds every ``CopiesVariant`` to `fast`, and
-    /// `redis` adds a cache for Redis clients.
+    /// - `fast` registers one cache with a single copy.
+    /// - `strict` registers one strict cache.
+    /// - `copies` registers the `fast` cache and a cache for each ``CopiesVariant``.
+    /// - `redis` adds a cache for Redis clients.
     case fast, strict, copies, redis
 }
 

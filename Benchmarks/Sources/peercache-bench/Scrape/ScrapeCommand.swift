@@ -52,7 +52,8 @@ struct ScrapeCommand: AsyncParsableCommand {
                     let start = ContinuousClock.now
                     bytes = try await fetch(port, path)
                     measurements.add("scrape.\(path).time", (ContinuousClock.now - start) / .milliseconds(1), "ms")
-                    // Wait so that every request is a full one, because the admin page queries the other peers at most once per second.
+                    // The admin page queries the other peers at most once per second. Wait so that every measured request includes that
+                    // query.
                     if path == "/" { try await Task.sleep(for: .milliseconds(1100)) }
                 }
             }

@@ -46,7 +46,8 @@ final class BaselineProgram {
             nanoseconds: answer.nanoseconds, used: answer.used, operations: answer.operations, misses: answer.misses)
     }
 
-    /// Puts the Redis and Valkey versions that the build selected ahead of the installed ones in `PATH`, for this process and its children.
+    /// Prepends the Redis and Valkey versions that `Benchmarks/Peers/build` selected to `PATH`, so that this process and its children
+    /// prefer them to the installed versions.
     static func preferChosenServers() {
         setenv("PATH", "\(folder)/bin:\(ProcessInfo.processInfo.environment["PATH"] ?? "/usr/bin:/bin")", 1)
     }

@@ -77,7 +77,7 @@ enum PinnedThreads {
         }
     }
 
-    /// Assigns cores from the last one downwards, because interrupts tend to be handled on the first ones.
+    /// Returns the core for a thread. The highest-numbered cores are used first, because the lowest tend to handle interrupts.
     static func core(of thread: Int) -> Int {
         let cores = ProcessInfo.processInfo.activeProcessorCount
         return cores - 1 - thread % cores

@@ -50,7 +50,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         roundTrip(messages.filter { if case .unknownRequest = $0 { false } else { true } })
     }
 
-    /// Parses the value as `getMany` keys and items, because a sender can label any value that way.
+    /// Parses the value as the keys and as the items of a `getMany`, because a sender can claim that any bytes have these formats.
     private static func checkMany(_ value: [UInt8]) {
         value.withUnsafeBytes { value in
             if let keys = WireKeys(value) {
@@ -72,7 +72,8 @@ enum FuzzTarget: UInt8, CaseIterable {
         require((member.status == .dead) == (member.cause != nil), "cause")
     }
 
-    /// Re-encodes each message separately and skips any that do not fit, because other encoders may be more compact than ours.
+    /// Checks that each message survives encoding and decoding. A message is skipped if our encoding of it is too large, because the input
+    /// may have used a more compact encoding.
     private static func roundTrip(_ messages: [OwnedMessage]) {
         for message in messages {
             let payload = SampleFrame.payload(of: [message])

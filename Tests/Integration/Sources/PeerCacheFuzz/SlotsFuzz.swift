@@ -237,7 +237,8 @@ struct SlotsFuzz {
         }
     }
 
-    /// Draws from a few digests so that voter lists close each other. Duplicates can occur, and the reader rejects them.
+    /// Returns up to three placement digests. They come from a small range, so that different voter lists often refer to the same
+    /// placement. The result may contain duplicates, which the decoder rejects.
     private func drawPlacements(_ random: inout FuzzRandom) -> [UInt64] { (0..<random.next() % 4).map { _ in random.next() % 8 } }
 
     private func drawLists(_ random: inout FuzzRandom) -> [OpenList] {

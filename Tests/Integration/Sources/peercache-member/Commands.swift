@@ -5,13 +5,21 @@ import PeerCache
 ///
 ///     set KEY VALUE ID, remove KEY ID, get KEY ID, state ID, address ID, tag KEY VALUE COUNT ID, untag CACHE TAG ID
 ///
-/// The key's prefix selects the cache: `fast` needs one acknowledgement, `near` has a near cache, `short` has a TTL of 3 s, and all other
-/// keys use a strict cache. The loader of `near` returns `0` for keys that end in `loaded`. `set` stores odd numbers with a tag. `tag`
-/// stores a value with the tags `t0`, `t1` and so on, and `untag` removes a tag from a cache.
+/// The key's prefix selects the cache:
+/// - `fast` needs one acknowledgement per write.
+/// - `near` has a near cache, and a loader that returns `0` for keys that end in `loaded`.
+/// - `short` has a TTL of 3 s.
+/// - All other keys use a strict cache.
 ///
-/// The response is `ID ok [VALUE]`, `ID miss`, `ID indeterminate` or `ID failed CODE`. `state` responds with `ID ok MEMBERS SILENT
-/// REASONS`: the number of members that hold slots, the number of strict-cache slots on which this peer does not vote yet, and the reasons
-/// why it is not ready.
+/// `set` adds a tag if the value is an odd number. `tag` stores a value with the tags `t0`, `t1` and so on, and `untag` removes a tag from
+/// a cache.
+///
+/// The response is `ID ok [VALUE]`, `ID miss`, `ID indeterminate` or `ID failed CODE`.
+///
+/// `state` responds with `ID ok MEMBERS SILENT REASONS`:
+/// - `MEMBERS` is the number of members that hold slots.
+/// - `SILENT` is the number of strict-cache slots on which this peer does not vote yet.
+/// - `REASONS` lists why this peer is not ready.
 struct Commands: Sendable {
     private let peer: CachePeer
     private let strict: Cache<String, String>

@@ -85,7 +85,7 @@ final class ChaosCluster: Sendable {
 
     // MARK: Faults
 
-    /// Kills and stops members and disrupts connections until `end`. After a kill, the next one waits until all members vote again.
+    /// Kills and stops members and disrupts connections until `end`. After a kill, no other member is killed until all members vote again.
     func injectFaults(until end: ContinuousClock.Instant, seed: UInt64) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await self.repeatedly(until: end, pause: 500...2_000, seed: seed &+ 1) { try await self.killOne(&$0) } }

@@ -6,12 +6,12 @@ import Testing
 
 @testable import PeerCache
 
-/// Runs a node with a low limit of open files. The limit applies to a whole process, so the node has its own.
+/// Runs `peercache-node` with a low limit of open files. The limit applies to a whole process, so this test needs a child process.
 @Suite(.timeLimit(.minutes(2))) struct DescriptorLimitTests {
     private static let limit = 100
     private static let warning = "close to its limit of open file descriptors"
 
-    /// Writes a script next to the node that prints its process ID and then runs the node with the limit.
+    /// Writes a wrapper script next to `peercache-node`. The script prints its process ID and then runs the program with the file limit.
     private func makeWrapper() throws -> URL {
         let wrapper = Programs.folder.appending(path: "limited-node-\(UUID())")
         // NIO opens several descriptors per event loop, so the number of loops must not depend on the machine.
@@ -26,7 +26,7 @@ import Testing
         return wrapper
     }
 
-    /// What each open descriptor of the node refers to, such as `socket:[1234]`.
+    /// Returns what each open descriptor of the `peercache-node` process refers to, such as `socket:[1234]`.
     private func descriptors(of node: NodeProcess) throws -> [String] {
         let folder = "/proc/\(node.text.prefix { $0.isNumber })/fd"
         return try FileManager.default.contentsOfDirectory(atPath: folder).compactMap {
@@ -58,7 +58,7 @@ import Testing
         #expect(limited.text.contains("peercache.limit=\(Self.limit)"))
         try await eventually("the second descriptors are closed") { try duplicatedSockets(of: limited) == 0 }
 
-        // Free some low descriptor numbers, which the next connection will get. The node remains near its limit.
+        // Close a few clients to free low descriptor numbers for the next connection. The process stays near its file limit.
         var ping = RedisCommands()
         ping.append("PING")
         for client in clients { _ = try await client.send(ping) }  // A reply shows that the node has accepted the connection.

@@ -1,10 +1,10 @@
 import Foundation
 import Testing
 
-/// Peers that listen on `::` in network namespaces, and have to find out which address to advertise.
+/// Tests peers that listen on `::` in network namespaces, and so have to find out which address to advertise.
 @Suite(.timeLimit(.minutes(3)), .enabled(if: Network.unavailabilityReason == nil, "\(Network.unavailabilityReason ?? "")"))
 struct IPv6Tests {
-    /// Three hosts with their own hosts file in place of DNS.
+    /// A cluster of three hosts that resolve names through a private hosts file instead of DNS.
     private final class Cluster {
         let network: Network
         private(set) var members: [MemberProcess] = []

@@ -57,7 +57,8 @@ struct NetworkTests {
         }
     }
 
-    /// A replica that cannot reach a live owner misses the writes that other peers send to that owner.
+    /// The test cuts the link between two live peers, so each misses the writes that it should replicate from the other. No peer may keep
+    /// serving the overwritten values.
     @Test func cutLinkLeavesNoStaleValues() async throws {
         try await withHosts(hasCaches: true) { network, members in
             let keys = (0..<60).map { "fast-\($0)" }
@@ -73,7 +74,7 @@ struct NetworkTests {
             }
             try await eventually("the first value is written to all keys", seconds: 60) { await write("v1") }
             try network.cut(from: 1, to: 2)
-            // During this time, a write may block while it waits for its replica.
+            // While the link is cut, a write may block because the key's owner waits for an unreachable replica.
             try await Task.sleep(for: .seconds(10))
             try await eventually("the last value is written", seconds: 60) { await write("v2") }
             for member in members {

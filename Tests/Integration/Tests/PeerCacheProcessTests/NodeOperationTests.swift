@@ -34,7 +34,8 @@ import Testing
         return try await connection.send(batch)
     }
 
-    /// Each step starts a node with the next settings and stops the previous one, as a rolling deploy does.
+    /// The test rotates the secret like a rolling deploy. Each step starts a `peercache-node` process with the next settings and then stops
+    /// the previous process.
     @Test func rotatingTheSecretKeepsAllValues() async throws {
         let old = try file(String(repeating: "a", count: 32)), new = try file(String(repeating: "b", count: 32)), keys = 0..<100
         var node = try await start(["--secret-file", old, "--databases", "1"])

@@ -19,8 +19,8 @@ final class OperationRecorder: Sendable {
     /// The recorded history of each key.
     var all: [String: RegisterHistory] { histories.withLock(\.self) }
 
-    /// The keys that were never removed, but for which a `get` missed after a `set` had completed. Call ``clearMisses()`` before making
-    /// the reads that this should check.
+    /// The keys for which a `get` missed after a `set` had completed, excluding keys that were removed. Call ``clearMisses()`` first, and
+    /// then read the keys to be checked.
     var lost: [String] {
         let misses = misses.withLock { $0 }
         return all.filter { key, history in

@@ -30,7 +30,7 @@ struct RecordedHistoryTests {
             #expect(cluster.crashed == [])
             try await cluster.awaitVotes()
             recorder.clearMisses()
-            // Check that no stale value reappears and that new writes are readable, so that a cache that always misses cannot pass.
+            // Check that no stale value reappears. Also check that new writes are readable, or a cache that always misses would pass.
             for (number, key) in recorder.all.keys.sorted().enumerated() { await readEverywhere(key, number, cluster, recorder) }
             for number in 0..<10 {
                 let key = "strict-last-\(number)"

@@ -129,8 +129,8 @@ import Testing
         }
     }
 
-    /// Uses `allkeys-lru`, as the manual recommends. There are no misses, so only the peers' own reads of the cache's watermark key protect
-    /// it from eviction.
+    /// Redis uses `allkeys-lru`, as the manual recommends. The test causes no cache misses, so Redis keeps the cache's watermark key only
+    /// because the peer reads that key on its own initiative.
     @Test func fullServerKeepsRecentValues() async throws {
         let server = try await RedisServerProcess("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
         let text = String(repeating: "x", count: 1000), count = 20_000, watermarkKey = "peercache:1:tier:all"
@@ -157,7 +157,8 @@ import Testing
         }
     }
 
-    /// A lagging replica is promoted, and its stale data is then replicated back to the original server, whose `run_id` does not change.
+    /// The test promotes a Redis replica that missed a write, and replicates its stale data back to the original server. The cache must not
+    /// return the stale value, even though the original server's `run_id` has not changed.
     @Test func failoverDoesNotRestoreOverwrittenValue() async throws {
         let first = try await RedisServerProcess(), second = try await RedisServerProcess(), source = VersionedSource(keys: 1)
         func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
@@ -189,7 +190,8 @@ import Testing
         }
     }
 
-    /// This error must not be mistaken for a full server, or the peers would continue as if their writes had reached the tier.
+    /// Redis rejects writes with `NOREPLICAS`. The store must not treat this error like a full server, or the peers would continue as if
+    /// their writes had reached the tier.
     @Test func serverThatRejectsWritesReportsReason() async throws {
         let server = try await RedisServerProcess()
         let store = RedisTierStore(
@@ -221,7 +223,7 @@ import Testing
         try await checkTierStore(store)
     }
 
-    /// All peer processes are killed at once and replaced by new ones.
+    /// The test kills all peer processes at once and starts new processes, which must find the values in the tier.
     @Test func valuesSurviveKillingAllPeers() async throws {
         let server = try await RedisServerProcess(), count = 3000
         func withNodes(_ body: (RedisConnection) async throws -> Void) async throws {

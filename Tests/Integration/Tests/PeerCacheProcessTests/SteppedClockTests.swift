@@ -25,7 +25,7 @@ import Testing
             if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
         }
         try await eventually("three peers with different clocks are one cluster") {
-            // The absence of further words means that the member is ready.
+            // A member is ready if its `state` response lists no reasons after the two counts.
             for member in members { if await member.execute("state") != ["ok", "3", "0"] { return false } }
             return true
         }

@@ -43,12 +43,14 @@ import Testing
             let start = ContinuousClock.now
             for _ in 0..<3 { #expect(await read(at: members[1]) == ["v"]) }
             print("stopped owner: three further reads of \(keys.count) keys took \(ContinuousClock.now - start)")
-            // If each read waited 2.5 s for the owner, the owner would have been declared dead by now, which takes 5 s.
+            // The reads must not have waited for the stopped owner. At 2.5 s per read, they would have outlasted the 5 s after which the
+            // owner is declared dead.
             #expect(members[1].others.count == 2, "the stopped owner is still a member")
         }
     }
 
-    /// When the owner resumes, its sockets contain writes that the callers have since abandoned or retried elsewhere.
+    /// The test stops an owner and keeps writing to its keys. When the owner resumes, its sockets still contain old writes, which must not
+    /// overwrite the newer values.
     @Test func resumedOwnerDoesNotOverwriteNewerWrites() async throws {
         try await withCaches { members in
             try await eventually("the first value is written to all keys") { await write("v1", at: members[1]).count == keys.count }

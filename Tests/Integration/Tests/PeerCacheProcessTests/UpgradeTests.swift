@@ -57,7 +57,8 @@ struct UpgradeTests {
         #expect(load.faults.isEmpty, "PEERCACHE_SEED=\(seed): \(load.faults.prefix(50).joined(separator: "\n"))")
     }
 
-    /// Redis clients write values, TTLs and removals through a released node. That node is killed, so the data can only come from the tier.
+    /// Redis clients write values, TTLs and removals through the released `peercache-node`. The test then kills that process, so the
+    /// current revision can only get the data from the tier.
     @Test(.enabled(if: RedisServerProcess.isInstalled)) func nodeReadsTierDataWrittenByReleasedRevision() async throws {
         let server = try await RedisServerProcess()
         func execute(_ program: String, _ commands: [[String]]) async throws -> [RedisReply] {
