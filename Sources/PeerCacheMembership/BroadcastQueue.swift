@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// The updates that `GossipMachine` still has to gossip, at most one per member. The least-sent go first, then the most important.
+/// The updates that `GossipMachine` still has to gossip, at most one per member, ordered by fewest sends and then by importance.
 struct BroadcastQueue: Sendable {
     struct Item: Sendable {
         var update: MemberUpdate
@@ -21,7 +21,7 @@ struct BroadcastQueue: Sendable {
 
     var isEmpty: Bool { items.isEmpty }
 
-    /// Replaces the member's queued update. If the replaced update carried a record, so does the new one, because some peers may lack it.
+    /// Replaces the member's queued update. If the old update included the member's record, the record is kept, because peers may lack it.
     mutating func add(_ update: MemberUpdate, record: MemberRecord) {
         var item = Item(update: update)
         if let old = items[update.id] {
@@ -38,8 +38,8 @@ struct BroadcastQueue: Sendable {
         items[id] = nil
     }
 
-    /// Returns up to `countMax` updates that fit into `bytes`, adds `receivers` to their send counts, and removes those that reach
-    /// `sendsMax`. Updates that do not fit stay queued, and the first is returned regardless of its size. O(claims · count).
+    /// Returns up to `countMax` updates that fit into `bytes`, and always at least one unless the queue is empty. Adds `receivers` to each
+    /// returned update's send count, and dequeues an update once its count reaches `sendsMax`. O(returned updates · queue length).
     mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberUpdate] {
         guard !items.isEmpty else { return [] }
         var chosen: [Rank] = [], updates: [MemberUpdate] = [], left = bytes, skipped = 0

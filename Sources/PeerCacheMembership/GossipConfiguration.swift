@@ -9,7 +9,7 @@ package struct OwnRecordError: Error, Hashable, Sendable, CustomStringConvertibl
 package struct GossipConfiguration: Hashable, Sendable {
     /// Whether this peer follows the member table without being a member. An observer does not probe, vote or send updates.
     package var isObserver = false
-    /// The number of connections that an observer keeps for requesting the table, 1...64.
+    /// The number of members that an observer stays connected to in order to request the member table, 1...64.
     package var observedPeers = 2
 
     // MARK: Probes
@@ -22,7 +22,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var relaysAt: Duration = .milliseconds(300)
     /// The number of members that are asked for an indirect probe, 0...16.
     package var relays = 3
-    /// How long a relay waits for the target before it sends a `nack`.
+    /// How long a member that relays an indirect probe waits for the target's response before it sends a `nack`.
     package var nackAfter: Duration = .milliseconds(500)
     /// The interval and the maximum number (0...16) of new connection attempts that a probe makes from `relaysAt` on.
     package var freshDialEvery: Duration = .milliseconds(100)
@@ -34,16 +34,16 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var suspicionFactor = 3
     /// The maximum suspicion timeout is this factor (1...100) × the minimum.
     package var suspicionMaxFactor = 6
-    /// The number of confirmations that reduce the suspicion timeout to its minimum, 0...16.
+    /// The number of other peers that must confirm a suspicion to reduce its timeout to the minimum, 0...16.
     package var confirmations = 2
-    /// The interval and the maximum number of challenges that a peer sends to a member that it suspects.
+    /// The interval and the maximum number of challenges, which are pings that ask a suspected member to refute the suspicion.
     package var challengeInterval: Duration = .milliseconds(400)
     package var challengesMax = 8
     /// The number of final challenges before a member is declared dead, their interval, and the total time to wait for a response.
     package var finalChallenges = 4
     package var finalChallengeInterval: Duration = .milliseconds(100)
     package var finalChallengeTimeout: Duration = .milliseconds(400)
-    /// If a member sent a frame within this time, it is challenged before a report of its death is applied.
+    /// A report that a member is dead is verified by pinging the member first if the member sent a frame within this time.
     package var recentFrameWindow: Duration = .seconds(1)
     /// If an input arrives more than this long after a deadline, the process is assumed to have been paused.
     package var pauseThreshold: Duration = .milliseconds(200)
@@ -82,20 +82,20 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var crashVoteDialTimeout: Duration = .milliseconds(250)
     /// The number of consecutive rejected connection attempts that a watcher needs before it votes, 2...100.
     package var rejectionsMin = 3
-    /// The minimum time between the first and the last of those rejections. A cluster of two uses `rejectionSpanOfTwo`.
+    /// The minimum time between a watcher's first and last rejected dial before it votes. A cluster of two uses `rejectionSpanOfTwo`.
     package var rejectionSpan: Duration = .milliseconds(500)
     package var rejectionSpanOfTwo: Duration = .seconds(1)
     package var voteValidFor: Duration = .seconds(2)
-    /// How long an objection prevents another crash vote on the same member.
+    /// How long new crash votes on a member are blocked after a peer has objected that the member is alive.
     package var objectionCooldown: Duration = .seconds(30)
     /// The maximum number of concurrent crash votes, 1...4,096.
     package var crashVotesMax = 64
 
     // MARK: Connections
 
-    /// The largest cluster in which every pair stays connected. In larger clusters, only members and their watchers do.
+    /// The largest cluster in which every pair stays connected. In larger clusters, only member-watcher pairs stay connected.
     package var fullMeshMax = 128
-    /// The idle timeout for all other connections.
+    /// The idle timeout for connections that `fullMeshMax` does not require to stay open.
     package var idleAfter: Duration = .seconds(300)
     /// The timeout for one dial, including the handshake, 1 ms...1 min.
     package var dialTimeout: Duration = .seconds(2)
@@ -111,7 +111,8 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     /// The maximum number of discovered addresses to keep, 1...65,536.
     package var candidatesMax = 4_096
-    /// The discovery intervals, with 10 % jitter: before the first contact, while some addresses are not members, and at all other times.
+    /// The discovery interval before the first contact with a member, with 10 % jitter. Afterwards, `resolveEveryPartial` applies while
+    /// some discovered addresses belong to no member, and `resolveEvery` applies otherwise.
     package var resolveEveryAlone: Duration = .seconds(5)
     package var resolveEveryPartial: Duration = .seconds(15)
     package var resolveEvery: Duration = .seconds(60)
@@ -122,11 +123,11 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// How long a discovery result that omits this peer is treated as possibly stale. CoreDNS caches responses for 30 s, and a node-local
     /// cache adds another 5 s.
     package var unlistedMax: Duration = .seconds(40)
-    /// How long a foreign address is skipped before it is dialled again.
+    /// How long to wait before redialling an address at which something other than a compatible peer responded.
     package var foreignCooldown: Duration = .seconds(60)
     /// The minimum interval between two warnings about the same problem.
     package var warningEvery: Duration = .seconds(600)
-    /// The interval between dials to a random dead member, with 10 % jitter. `retryEverySlow` applies once it has been dead for 10 minutes.
+    /// The interval between dials to a random dead member, with 10 % jitter. `retryEverySlow` applies 10 minutes after the death.
     package var retryEvery: Duration = .seconds(5)
     package var retryEverySlow: Duration = .seconds(30)
     package var retryFastFor: Duration = .seconds(600)

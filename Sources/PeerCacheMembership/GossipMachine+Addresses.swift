@@ -11,7 +11,7 @@ extension GossipMachine {
     private static let warningsMax = 1_024
     /// A member that has been dead for longer than this is retried only if discovery still lists its address.
     private static let unlistedRetryFor = Duration.seconds(3_600)
-    /// A member counts as recently dead for this long, during which retries happen every second.
+    /// For this long after a member's death, dead members are redialled every second.
     private static let recentDeathWindow = Duration.seconds(10)
     private static let dialBacks = 2
 
@@ -29,7 +29,7 @@ extension GossipMachine {
 
     // MARK: Address reuse
 
-    /// Challenges the other members at `address` because `peer` responded there. They are declared dead unless they respond.
+    /// Pings the other members that advertise `address`, because `peer` responded there. A member that does not respond is declared dead.
     mutating func challengeOtherMembers(_ peer: PeerID, at address: PeerAddress) {
         if configuration.isObserver { return }
         for member in members.values where member.record.address == address && member.status.isPresent {
@@ -39,7 +39,7 @@ extension GossipMachine {
         }
     }
 
-    /// Dials the other members that advertise the same address as `peer`, because a record alone does not prove that they are gone.
+    /// Dials the other members that advertise `peer`'s address, because `peer`'s record alone does not prove that it has replaced them.
     mutating func verifyAddressOwners(_ address: PeerAddress, _ peer: PeerID) {
         for member in members.values where member.record.address == address && member.status.isPresent {
             if member.record.id != peer, member.record.id != me.id { dialFresh(member.record.id) }
@@ -95,7 +95,7 @@ extension GossipMachine {
             if age < Self.recentDeathWindow { recent.append(member) }
         }
         retryAt = now + random.jittered(recent.isEmpty ? configuration.retryEvery : retryEveryRecent)
-        // Every second retry chooses among all dead members, so that a steady stream of deaths does not starve the older ones.
+        // Every other retry chooses among all dead members, so that a steady stream of new deaths does not starve the older ones.
         retries &+= 1
         if recent.isEmpty || retries.isMultiple(of: 2) { recent = dead }
         guard dials.count < configuration.dialsMax, let member = recent.randomElement(using: &random) else { return }

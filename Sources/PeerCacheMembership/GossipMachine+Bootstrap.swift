@@ -8,7 +8,7 @@ package enum BootstrapStatus: Hashable, Sendable {
     case unlisted
     /// Discovery did not respond during the whole search, so other peers may exist.
     case undiscovered
-    /// A peer at one of the discovered addresses rejects this peer, or is rejected by it.
+    /// A handshake with one of the discovered addresses was rejected by either side.
     case foreign(PeerAddress, ForeignReason)
 
     /// Whether other peers are likely to be found within seconds.
@@ -16,7 +16,7 @@ package enum BootstrapStatus: Hashable, Sendable {
 }
 
 extension GossipMachine {
-    /// `nil` if other members are known or discovery shows that there are none. Only meaningful with discovery. O(members + addresses).
+    /// Why this peer cannot yet assume that it is alone, if there is a reason. Only meaningful with discovery. O(members + addresses).
     package var bootstrapStatus: BootstrapStatus? {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
         for (address, entry) in foreign where seeds.contains(address) && isFresh(entry) {
@@ -31,10 +31,10 @@ extension GossipMachine {
         return isProbablyUnlisted ? .unlisted : nil
     }
 
-    /// Whether this peer may not have found its cluster yet, so that it must not serve any slot.
+    /// Whether this peer is still searching for its cluster. It must not serve any slot during the search.
     ///
-    /// Peers that start together can find each other first. So the search goes on until every address has been tried, or until a member is
-    /// known that has had time to finish its own search.
+    /// Peers that start together can find each other before they find the existing cluster. The search therefore continues until every
+    /// discovered address has been tried, or until this peer knows a member that has run long enough to finish its own search.
     package var isSearching: Bool {
         if let bootstrapStatus { return bootstrapStatus.isSearching }
         let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchMax.millisecondsRoundedUp))
@@ -52,8 +52,8 @@ extension GossipMachine {
         return mayBeUnlisted && now - since < configuration.unlistedMax
     }
 
-    /// Whether the discovery result may predate this peer. Name servers cache both positive and negative responses, but a result that
-    /// contains this peer's host was produced after it started, and so includes all earlier peers.
+    /// Whether the discovery result may have been cached before this peer started. Name servers cache both positive and negative responses.
+    /// A result that contains this peer's host is newer than this peer's start, so it includes all peers that started earlier.
     private var mayBeUnlisted: Bool {
         if !hasDiscovered { return true }
         return configuration.expectsOwnAddressInDiscovery

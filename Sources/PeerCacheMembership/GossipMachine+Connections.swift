@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// The delay before redialling a peer that closed deliberately, because it is either opening another connection or rejecting this peer.
+    /// The delay before redialling a peer that sent a goodbye. Such a peer is either opening another connection or rejecting this peer.
     private static let pauseAfterGoodbye = Duration.seconds(1)
     /// The number of locally closed connections to remember, because messages may still arrive on them.
     private static let closedMax = 32
@@ -24,7 +24,7 @@ extension GossipMachine {
         let isNewcomer = members[peer] == nil
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
-            // The record was rejected. If its origin tag is taken, send that member's record so that the peer generates a new ID.
+            // The record was rejected. If another member has the same origin tag, send its record so that the remote peer picks a new ID.
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
             if let existing = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
                 send(.updates(placement: digest, [MemberUpdate(existing, withRecord: true)]), to: peer, on: id)
@@ -40,7 +40,7 @@ extension GossipMachine {
         let isFirst = add(id, of: peer)
         if !hadContact { contactAt = now }
         sendInitialMessages(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
-        // The records differ at the same incarnation, so another process uses or used this ID. Send the peer that process's record.
+        // Different records at one incarnation mean that two processes have used this ID. Send the remote peer the record we know.
         if member.record.incarnation == record.incarnation, !member.record.hasSameContents(as: record) || member.record.hlc != record.hlc {
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
         }
@@ -65,7 +65,7 @@ extension GossipMachine {
     }
 
     /// Sends the messages that were waiting for a connection. An outbound handshake proves that the member was alive at `dialledAt`. An
-    /// inbound one proves nothing, because the member may have died after sending its part.
+    /// inbound handshake proves nothing, because the member may have died after sending its handshake messages.
     private mutating func sendInitialMessages(_ member: Member, on id: ConnectionID, isFirst: Bool, dialledAt: Instant?) {
         let peer = member.record.id
         noteContact(with: peer)
@@ -114,7 +114,7 @@ extension GossipMachine {
         if link.open.isEmpty, crashVotes[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
     }
 
-    /// Accepts a `leaving` goodbye on a locally closed connection, because the sender may not have known that it was being closed.
+    /// Handles the end of a connection that this peer closed. A `leaving` goodbye still counts, because both sides may close at once.
     private mutating func endedByUs(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         guard case .closedByPeer(.leaving) = outcome, let peer = closed.last(where: { $0.id == id })?.peer, let member = members[peer],
             member.status.isPresent
@@ -145,8 +145,8 @@ extension GossipMachine {
         probeRound.insert(peer, at: probeRoundIndex)
     }
 
-    /// Keeps one connection per pair. A new connection replaces stuck ones. Otherwise, the oldest connection dialled by the lower ID
-    /// survives, or simply the oldest if one side dialled them all. Only its dialer closes a duplicate, so that both ends agree.
+    /// Keeps one connection per pair: the oldest that the peer with the lower ID dialled, or else the oldest. Each peer closes only the
+    /// duplicates that it dialled, so that both ends agree. If `replacesStuck` is set, `newest` first replaces any stuck connections.
     private mutating func closeDuplicates(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
         var retained: [Link.Open] = []
@@ -193,7 +193,7 @@ extension GossipMachine {
 
     func newLink() -> Link { Link(lastReceivedAt: now, backoff: configuration.backoffMin) }
 
-    /// Connects to a member that became present. The higher ID waits for the lower one to dial, because its own connection would be closed.
+    /// Connects to a member that joined or returned. The peer with the higher ID dials later, to avoid opening a duplicate connection.
     mutating func startLink(to peer: PeerID) {
         if links[peer] == nil { links[peer] = newLink() }
         guard links[peer]?.open.isEmpty == true, keepsConnection(to: peer) else { return }

@@ -8,7 +8,7 @@ extension GossipMachine {
         var incarnation: UInt32
         var openedAt: Instant
         var generation: UInt64
-        /// The sequence number of the pings to the member, and to the three other members that verify this peer's own connectivity.
+        /// The sequence number of this vote's pings. They go to the member, and to three other members to check this peer's connectivity.
         var sequence: UInt64
         /// Whether this peer is one of the member's watchers, which must dial it and may vote.
         var isWatched: Bool
@@ -16,7 +16,7 @@ extension GossipMachine {
         var rejections = 0
         /// Whether this peer has sent or received an accusation in this crash vote.
         var isAnnounced = false
-        /// The first other members that sent a frame after the crash vote opened. Only as many as are needed for voting are kept.
+        /// Other members heard from since the vote opened, as evidence that this peer is connected. Keeps only as many as voting needs.
         var received: [PeerID] = []
         /// The time of each voter's latest vote.
         var votes = SortedMap<PeerID, Instant>()
@@ -29,8 +29,8 @@ extension GossipMachine {
 
     // MARK: Opening
 
-    /// Opens a crash vote unless one is already open, and returns whether one is open now. No vote is opened if the member is not placed,
-    /// was cleared recently, or `crashVotesMax` has been reached.
+    /// Opens a crash vote on the member unless one is already open, and returns whether a vote is now open. No vote is opened if the member
+    /// is outside the placement, if a recent vote found it alive, or if `crashVotesMax` votes are open.
     @discardableResult mutating func openCrashVote(about member: Member) -> Bool {
         let peer = member.record.id
         if crashVotes.contains(peer) { return true }
@@ -98,7 +98,7 @@ extension GossipMachine {
         if let current = crashVotes[peer], current.sequence == sequence { cancelCrashVote(peer) }
     }
 
-    /// Cancels the crash vote if the connection was dialled after the vote opened. Any other new connection is verified with a ping.
+    /// Handles a new connection to `peer`. If it was dialled after the crash vote opened, cancels the vote. Otherwise, pings `peer` on it.
     mutating func handleCrashVoteConnection(_ peer: PeerID, on connection: ConnectionID, dialledAt: Instant?) {
         guard let current = crashVotes[peer] else { return }
         if let dialledAt, dialledAt >= current.openedAt { return cancelCrashVote(peer) }
@@ -193,7 +193,7 @@ extension GossipMachine {
         if let current = crashVotes[peer], current.generation == generation { closeCrashVote(peer) }
     }
 
-    /// Discounts the rejections seen before a local pause, so that they do not add up with later ones.
+    /// Discounts the rejected dials seen before this process was paused, so that they do not count towards a crash vote with later ones.
     mutating func delayCrashVotes(by lateness: Duration) {
         crashVotes.updateAll { _, current in
             current.rejections = min(current.rejections, 1)

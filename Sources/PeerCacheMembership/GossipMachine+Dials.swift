@@ -3,7 +3,7 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// How long after a dial's timeout the machine still waits for the transport to report the result.
     private static let reportGrace = Duration.seconds(5)
-    /// The limit on dials in flight to one member, beyond which probes and challenges start no new ones.
+    /// Probes and challenges stop dialling a member while this many dials to the member are in flight.
     private static let freshDialsInFlightMax = 7
     /// The backoff limit for members. It is short because a member is either reached or declared dead within a few attempts.
     private static let memberBackoffMax = Duration.seconds(1)
@@ -38,7 +38,7 @@ extension GossipMachine {
         startDial(to: address, .member(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
-    /// Returns the member's address, or `nil` if it does not need to be dialled or may not be dialled now.
+    /// Returns the member's address if a dial is both needed and currently allowed, or `nil` otherwise.
     private func addressToDial(_ peer: PeerID) -> PeerAddress? {
         guard stage == .joined || stage == .leaving, let link = links[peer], link.open.isEmpty, link.dials == 0,
             let member = members[peer], member.status.isPresent, canDial(member.record.address)
@@ -54,8 +54,8 @@ extension GossipMachine {
         startDial(to: member.record.address, .fresh(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
-    /// Returns `false` if a dial to the address recently reached this process, or a peer with a skewed clock. This peer's advertised
-    /// address is not excluded automatically, because it may be wrong.
+    /// Returns `false` if a recent dial to the address reached this process or a peer with a skewed clock. Even this peer's own advertised
+    /// address may be dialled, because the advertised address may be wrong.
     func canDial(_ address: PeerAddress) -> Bool {
         (ownAddresses[address].map { $0 <= now } ?? true) && clockSkewCooldownEnd(of: address) == nil
     }
@@ -143,7 +143,7 @@ extension GossipMachine {
 
     private var candidateDials: Int { dials.values.count { $0.target == .candidate } }
 
-    /// Dials discovered addresses that belong to no known member, ordered by due time and rank, and schedules the next attempt. O(places).
+    /// Dials discovered addresses that belong to no known member, by due time and rank, and schedules the next attempt. O(addresses).
     mutating func dialSeeds() {
         guard stage == .joined, !seeds.isEmpty else { return }
         var room = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)

@@ -15,7 +15,7 @@ extension GossipMachine {
         return seeds.values.contains { !$0.isKnown } ? configuration.resolveEveryPartial : configuration.resolveEvery
     }
 
-    /// Handles a discovery result. An empty one keeps the old addresses, since DNS may be down. A partly failed one may be incomplete.
+    /// Handles a discovery result, which may be incomplete if `failed` is set. An empty result keeps the old addresses, as DNS may be down.
     mutating func discovered(_ addresses: [PeerAddress], failed: Bool) {
         if !failed { hasDiscovered = true }
         if !hasDiscovered { answeredSince = nil } else if answeredSince == nil { answeredSince = now }
@@ -81,8 +81,8 @@ extension GossipMachine {
         challengeOtherMembers(me.id, at: address)
     }
 
-    /// Handles a handshake with another process that has this peer's origin tag, and usually its ID, because one is a clone or was restored
-    /// from a snapshot. The process that started later generates a new ID. If they started at the same time, the dialer does.
+    /// Handles a handshake with another process that has this peer's origin tag, and usually its ID, as happens with a clone or a restored
+    /// snapshot. The process that started later generates a new ID. If both started at the same time, the dialer generates it.
     mutating func handleDuplicateIdentity(_ record: MemberRecord, on id: ConnectionID) {
         let isLater = record.hlc < me.hlc || record.hlc == me.hlc && !Self.isInbound(id)
         if isLater, stage == .idle || stage == .joined, shouldWarn(.duplicate) { emit(.duplicateIdentity) }
@@ -113,7 +113,7 @@ extension GossipMachine {
         }
         if foreign.count >= configuration.candidatesMax {
             foreign.removeAll { _, entry in now - entry.warnedAt >= configuration.warningEvery }
-            // Skip the warning, because it cannot be rate-limited without being recorded.
+            // `foreign` is full, so the warning's time cannot be recorded. Skip the warning, because it could not be rate-limited.
             if foreign.count >= configuration.candidatesMax { return }
         }
         foreign[address] = ForeignAddress(retryAt: cooldownEnd, warnedAt: now, reason: reason)
@@ -134,8 +134,8 @@ extension GossipMachine {
         handleForeignAddress(at: member.record.address, .clock)
     }
 
-    /// Returns when an address with a skewed clock may be dialled again, because every handshake would fail until then. Other rejections do
-    /// not suspend dials, because some of them are evidence of a crash.
+    /// Returns when an address that was rejected for clock skew may be dialled again. Every handshake would fail until then. Only clock
+    /// skew suspends dials, because some other kinds of rejection are needed as evidence of a crash.
     func clockSkewCooldownEnd(of address: PeerAddress) -> Instant? {
         guard let entry = foreign[address], entry.reason == .clock, entry.retryAt > now else { return nil }
         return entry.retryAt

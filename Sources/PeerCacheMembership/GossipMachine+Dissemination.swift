@@ -85,8 +85,8 @@ extension GossipMachine {
 
     // MARK: Choosing members
 
-    /// Returns up to `count` distinct random members other than this peer. They are sampled from `links`, which contains mostly present
-    /// members, because after many restarts most table entries are departed members.
+    /// Returns up to `count` distinct random members other than this peer. They are sampled from `links` rather than the member table,
+    /// because after many restarts the table consists mostly of departed members.
     mutating func randomMembers(
         _ count: Int, except excluded: [PeerID] = [], where isEligible: (Member) -> Bool = { $0.status.isPresent }
     ) -> [PeerID] {

@@ -53,7 +53,7 @@ extension GossipMachine {
         case table(PeerID)
     }
 
-    /// Merges gossip updates, and fetches any missing records that they refer to. Returns `true` if an update accuses this peer.
+    /// Merges gossip updates and fetches any missing records. Returns `true` if an update reports this peer as suspect or dead.
     mutating func take(_ updates: [MemberUpdate], from sender: PeerID, on connection: ConnectionID) -> Bool {
         guard updates.count <= configuration.membersMax else {
             trace(.messageTooLarge(from: sender, members: updates.count))
@@ -76,7 +76,7 @@ extension GossipMachine {
         return isAccused
     }
 
-    /// Returns the record that an update refers to, at the update's incarnation, if the member table has that version of it.
+    /// Returns the record that an update refers to, with the update's incarnation, or `nil` if the member table lacks that record.
     private func knownRecord(for update: MemberUpdate) -> MemberRecord? {
         guard var record = members[update.id]?.record, record.hlc == update.recordTimestamp else { return nil }
         record.incarnation = update.incarnation
@@ -152,7 +152,7 @@ extension GossipMachine {
             id, withRecord: isNew || local?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
     }
 
-    /// Whether entries from a full sync are gossiped. They are not right after joining, because the other members already know them.
+    /// Whether to gossip entries received in a full sync. `false` just after joining, because the other members already know those entries.
     private var spreadsTables: Bool { contactAt.map { now - $0 > configuration.contactGap } ?? false }
 
     mutating func recordSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {
@@ -167,7 +167,7 @@ extension GossipMachine {
     private func normalized(_ received: Member) -> Member {
         var member = received
         if received.status != .dead { member.cause = nil } else if received.cause == nil { member.cause = .silent }
-        // Observers ignore suspicions, because they would not be notified when one is lifted.
+        // Observers ignore suspicions, because observers are not notified when a suspicion is lifted.
         if configuration.isObserver, received.status == .suspect { member.status = .alive }
         member.since = received.status.isPresent ? 0 : min(received.since, now.hlc)
         return member

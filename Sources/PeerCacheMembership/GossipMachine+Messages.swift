@@ -39,8 +39,8 @@ extension GossipMachine {
         }
     }
 
-    /// Records that a frame arrived. Returns `false` if the frame must be dropped because the connection is not open or belongs to another
-    /// peer. Connections that were just closed locally still count, because the other side may not know about that yet.
+    /// Records that a frame arrived. Returns `false` if the frame must be dropped because the connection is closed or belongs to another
+    /// peer. Frames on a connection that this peer has just closed are accepted, because the sender may not have seen the close yet.
     private mutating func recordFrame(_ peer: PeerID, on connection: ConnectionID) -> Bool {
         guard connections[connection] == peer || closed.contains(where: { $0.id == connection && $0.peer == peer }) else { return false }
         let isKnown: Void? = links.change(peer) { link in
@@ -72,7 +72,7 @@ extension GossipMachine {
         send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: connection)
     }
 
-    /// Starts a full sync if all placement digests received for a second differed from ours. Updates in flight would have arrived by then.
+    /// Starts a full sync once received placement digests have differed from ours for a second, which is too long for updates in flight.
     private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
         if remote == digest {
             differsSince = nil
@@ -93,7 +93,7 @@ extension GossipMachine {
         updates.insert(MemberUpdate(member, withRecord: false), at: 0)
     }
 
-    /// Merges gossip updates, and replies with this peer's own state if one of them accuses it.
+    /// Merges gossip updates, and replies with this peer's own state if an update reports this peer as suspect or dead.
     private mutating func mergeAndRefute(_ received: [MemberUpdate], from peer: PeerID, on connection: ConnectionID) {
         guard take(received, from: peer, on: connection) else { return }
         var updates: [MemberUpdate] = []
@@ -101,7 +101,7 @@ extension GossipMachine {
         send(.updates(placement: digest, updates), to: peer, on: connection)
     }
 
-    /// Handles an update about this peer. Returns `true` if it is an accusation, in which case the sender should get a reply.
+    /// Handles an update about this peer. Returns `true` if the update says `suspect` or `dead`, in which case the sender needs a reply.
     @discardableResult mutating func handleUpdateAboutSelf(_ received: MemberUpdate) -> Bool {
         let incarnation = received.incarnation
         // `left` is final and cannot be refuted. The only remedy is a new ID.
@@ -111,11 +111,11 @@ extension GossipMachine {
         }
         if indicatesDuplicate(received) {
             verifyDuplicate(received.record)
-            // Peers keep the first record that they see for an incarnation, so the process that keeps the ID announces a higher one.
+            // Peers keep the first record they see for an incarnation, so raise ours to supersede the other process's record.
             if received.recordTimestamp > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
         }
         guard received.status == .dead || received.status == .suspect else { return false }
-        // A suspect keeps its slots but a dead member loses them, so a death matters even if the earlier suspicion was already refuted.
+        // A dead member loses its slots but a suspect does not, so handle a death report even if the suspicion was already refuted.
         let isNewDeathReport = received.status == .dead && incarnation > deadIncarnation
         if incarnation >= me.incarnation {
             raiseIncarnation(above: incarnation)

@@ -20,7 +20,7 @@ extension GossipMachine {
         }
     }
 
-    /// Sends a summary of the whole table if the digests differ. An observer has nothing to contribute, and fetches the records it lacks.
+    /// Sends an observer a summary of the whole table if the digests differ. The observer then fetches the records that it lacks.
     private mutating func compare(_ remote: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
         if remote.cutoff != departedCutoff {
             return send(.digest(tableDigest), to: observer, on: connection)

@@ -98,7 +98,7 @@ extension GossipMachine {
         probe = nil
         stepAt = nil
         guard !ended.isAnswered, let member = members[ended.target], member.status.isPresent else { return }
-        // Missing nacks suggest that this peer is slow or partitioned. With only one relay, the relay itself could be at fault.
+        // If relays sent no nack, this peer may be slow or partitioned. A single relay is ignored, because it may itself be at fault.
         let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
         changeHealth(by: ended.relays > 0 ? max(0, missing) : 1)
         trace(.probeFailed(ended.target))
@@ -127,7 +127,7 @@ extension GossipMachine {
         if measured { noteRoundTrip((now - current.startedAt).nanosecondsSaturating) }
     }
 
-    /// Updates the estimate of the lower quartile in steps of 1/16. Samples below the estimate move it three times as far as those above.
+    /// Updates `roundTrip`, a lower-quartile estimate, in steps of 1/16. A lower sample moves it three times as far as a higher sample.
     private mutating func noteRoundTrip(_ sample: Int64) {
         if roundTrip == 0 { return roundTrip = max(1, sample) }
         let step = max(4, roundTrip / 16)

@@ -1,6 +1,7 @@
 internal import PeerCacheCore
 
-/// Suspicions. Each confirmation shortens the timeout. The suspect can refute at any time and is challenged before it is declared dead.
+/// Manages suspicions. A suspicion times out sooner as more peers confirm it. The suspect can refute it at any time, and is sent challenges
+/// (pings that carry the suspicion) before it is declared dead.
 extension GossipMachine {
     /// Suspects a member because a local probe failed, or because a full sync reported it as dead in `deathReport`.
     mutating func suspect(_ member: Member, deathReport: Member? = nil) {
@@ -12,7 +13,7 @@ extension GossipMachine {
             enqueueUpdate(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
         case .suspect: recordSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
         case .leaving:
-            // A leaving member holds no slots, so this is not gossiped. It still times out, so that no member stays `leaving` forever.
+            // A leaving member holds no slots, so the suspicion is not gossiped. It still times out, so that `leaving` always ends.
             if links.change(peer, { $0.suspicion == nil }) == true {
                 startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
             }

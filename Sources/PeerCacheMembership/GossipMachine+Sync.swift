@@ -7,7 +7,7 @@ extension GossipMachine {
         var peer: PeerID
         /// The connection on which the latest batch was requested.
         var connection: ConnectionID
-        /// The IDs in the batch that is in flight. `remaining` holds those that have not been requested yet.
+        /// The member IDs in the batch that is in flight. The IDs that have yet to be requested are in `remaining`.
         var requested: [PeerID] = []
         var remaining: [PeerID]
         var movedAt: Instant
@@ -49,7 +49,7 @@ extension GossipMachine {
 
     mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if remote.cutoff < departedCutoff {
-            // The peer still has members that we have purged. Reply with our higher cutoff, which it will use, so this cannot loop.
+            // The peer still lists members that we have purged. Reply with our later cutoff. The peer then uses it, so this cannot loop.
             if remote.low == digest, remote.high == secondDigest { return }
             return send(.digest(tableDigest), to: peer, on: connection)
         }

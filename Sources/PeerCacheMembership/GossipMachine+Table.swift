@@ -48,8 +48,8 @@ extension GossipMachine {
         if member.status.isPresent, suspicion.isOfReplacement { noteConflict(of: member.record, with: suspicion.successor) }
     }
 
-    /// Makes sure that a returning member learns that it was declared dead, because a paused process may refute an older suspicion without
-    /// knowing that. The report is sent on an open connection and on each new one, until the member's next incarnation confirms it.
+    /// Tells a returning member that it was declared dead, because a paused process may refute an older suspicion without learning of its
+    /// death. The report is sent on an open connection and on each new connection until the member raises its incarnation again.
     private mutating func notifyReturningMember(on member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
@@ -129,7 +129,7 @@ extension GossipMachine {
         return departed.min { members.values[$0].since < members.values[$1].since }.map { members.values[$0] }
     }
 
-    /// Purges a departed member because of its age or for lack of space. Advances the cutoff, so that other peers do not add it back.
+    /// Purges a departed member because of its age or for lack of space. Advances `departedCutoff`, so that gossip cannot add it back.
     mutating func purge(_ member: Member) {
         departedCutoff = max(departedCutoff, member.since == .max ? .max : member.since + 1)
         drop(member)

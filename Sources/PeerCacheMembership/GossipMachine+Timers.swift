@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// The most timers to run in one pass, which is more than `membersMax` members need. Any others run on the next tick.
+    /// The most timers to run in one pass, which is enough for `membersMax` members. Any others run on the next `Input.tick`.
     private static let timersPerTurn = 100_000
     private static let historyEvery = Duration.seconds(10)
     private static let historyMax = 7
@@ -16,7 +16,7 @@ extension GossipMachine {
 
     private func isDue(_ time: Instant?) -> Bool { time.map { $0 <= now } ?? false }
 
-    /// Runs all timers that are due. Called for every input, not only for ticks.
+    /// Runs all timers that are due. Called for every input, not only for `Input.tick`.
     mutating func runTimers() {
         if isDue(resolveAt) { resolve() }
         if isDue(retryAt) { retryDeadMember() }
@@ -102,8 +102,8 @@ extension GossipMachine {
         crashVoteCooldowns.removeAll { _, until in until <= now }
     }
 
-    /// Emits `isolated` if more than half of the members of a minute ago are now suspect or dead. Members that restarted, including this
-    /// peer, do not count. The event is suppressed if as many new members have joined, even if they have since left gracefully.
+    /// Emits `isolated` if more than half of the peers that were members a minute ago are now suspect or dead. Restarts, including this
+    /// peer's, are not counted. No event is emitted if new members made up for the losses, even if they later left gracefully.
     private mutating func noteIsolation() {
         // A leaving peer is no longer part of `placedCount`.
         let others = placedCount - (stage == .leaving ? 0 : 1)

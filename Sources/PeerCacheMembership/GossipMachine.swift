@@ -24,9 +24,9 @@ package struct GossipMachine: Sendable {
     var suspectCount = 0
     var departedCount = 0
     var presentCount: Int { members.count - departedCount }
-    /// The total number of placed members that have died. `deaths` holds those that died in the last minute and have not returned, each
-    /// with the value of this counter at its death.
+    /// The total number of placed members that have died.
     var deathCount = 0
+    /// The members that died in the last minute and have not returned, each with the value of `deathCount` at its death.
     var deaths = SortedMap<PeerID, Int>()
     /// The total number of placed members that left gracefully.
     var leftCount = 0
@@ -80,7 +80,7 @@ package struct GossipMachine: Sendable {
     var hadContact: Bool { contactAt != nil }
     /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
-    /// When discovery first responded. A response that the names do not exist counts too, but a later failure resets it.
+    /// When discovery first responded, even if only to say that the DNS names do not exist. A later lookup failure resets it.
     var answeredSince: Instant?
     var joinedAt = Instant.zero
     /// On an observer, the time at which each known member was first missing from a summary.
@@ -104,7 +104,7 @@ package struct GossipMachine: Sendable {
     var generation: UInt64 = 0
     var slowRetryAt = Instant.zero
     var retries: UInt64 = 0
-    /// No member is declared dead for being unresponsive before this time, because this peer was paused and may have missed updates.
+    /// After this process was paused and may have missed updates, it waits until this time before declaring unresponsive members dead.
     var suspicionsResumeAt = Instant.zero
     var votingResumesAt = Instant.zero
     var contactAt: Instant?

@@ -1,6 +1,6 @@
 package import PeerCacheCore
 
-/// A gossip update about one member. It is the member's table entry, without the record if the receiver should already have it.
+/// A gossip update about one member. It carries the member's table entry, but omits the record if the receiver should already have it.
 package struct MemberUpdate: Hashable, Sendable {
     package var id: PeerID
     package var incarnation: UInt32
@@ -11,7 +11,7 @@ package struct MemberUpdate: Hashable, Sendable {
     package var since: UInt64
     /// The record's ``MemberRecord/hlc``. A receiver that has a record with the same value already knows the contents.
     package var recordTimestamp: UInt64
-    /// For a suspicion, the origin tag of the peer that found the member unresponsive. Different accusers confirm each other.
+    /// For a suspicion, the origin tag of the peer that found the member unresponsive. Each additional accuser counts as a confirmation.
     package var accuser: UInt32
     /// The full record, included if the receiver may lack it.
     package var record: MemberRecord?
@@ -86,8 +86,8 @@ package struct TableSummary: Hashable, Sendable {
     package var through: PeerID
     /// The entries in strictly ascending ID order. The decoder rejects any other order.
     package var entries: [Entry]
-    /// If `true`, the whole range is listed, and the receiver replies with the entries that the sender lacks. If `false`, this summary is
-    /// such a reply.
+    /// `true` if the summary lists the whole range, so that the receiver must reply with the entries that the sender lacks. `false` if the
+    /// summary is that reply.
     package var isComplete: Bool
     /// Members that departed before this HLC reading are excluded.
     package var cutoff: UInt64
@@ -103,7 +103,7 @@ package struct TableSummary: Hashable, Sendable {
 
 /// A message of the membership protocol. It has no sender field, because the connection's authenticated peer is the sender.
 package enum GossipMessage: Hashable, Sendable {
-    /// A probe, which expects an `ack` on the same connection. It is a challenge if its updates accuse the receiver.
+    /// A probe, which expects an `ack` on the same connection. A ping that reports the receiver as suspect or dead is called a challenge.
     case ping(sequence: UInt64, placement: UInt64, updates: [MemberUpdate])
     case ack(sequence: UInt64, placement: UInt64, updates: [MemberUpdate])
     /// Reports that the target of a `relay` has not responded to the sender yet.

@@ -28,7 +28,7 @@ extension GossipMachine {
         var suspicion: Suspicion?
         /// When the member was last told that it has been declared dead.
         var deathReportSentAt: Instant?
-        /// The death report that the member has returned from, possibly without seeing it. Cleared by the member's next incarnation.
+        /// The member's death report, kept for resending after it returns in case it missed the report. Cleared at its next incarnation.
         var deathReport: MemberUpdate?
         /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
@@ -60,16 +60,16 @@ extension GossipMachine {
         var generation: UInt64 = 0
         /// The sequence number of the challenges.
         var sequence: UInt64 = 0
-        /// The death report from a full sync that caused the suspicion. Challenges include it, so that the member learns of it.
+        /// The death report from a full sync that caused the suspicion. Challenges include the report, so that the member can refute it.
         var deathReport: Member?
-        /// Another peer that responded at the member's address. The cause of death would be `replaced`. If both respond, both stay.
+        /// Another peer that responded at the member's address. Unless the member responds too, it is declared dead with cause `replaced`.
         var successor: PeerID?
         /// The number of challenges sent while the timeout is running. Only a peer that suspects the member itself sends them.
         var periodicChallenges = 0
         /// The number of final challenges sent.
         var challenges = 0
 
-        /// Whether another peer responded at the member's address, either to this peer or to the peer that declared it dead.
+        /// Whether this peer, or the peer that reported the member dead, found a different peer responding at the member's address.
         var isOfReplacement: Bool {
             if case .verifying(let report?) = phase { return report.cause == .replaced }
             return successor != nil
@@ -127,12 +127,12 @@ extension GossipMachine {
     struct Seed: Sendable {
         var dialAt: Instant
         var backoff: Duration
-        /// A hash of this peer's ID and the address. Each peer dials in its own order, which spreads a mass start over the seeds.
+        /// The dial order. It is a hash of this peer's ID and the address, so that peers that start together dial different seeds.
         var rank: UInt64
         var isDialling = false
         /// Whether at least one dial to the address has finished.
         var isTried = false
-        /// The last peer that responded here. It is needed because discovery may return host names while members advertise IP addresses.
+        /// The last peer that responded at this address. Comparing addresses is not enough, because discovery may return host names.
         var answered: PeerID?
         /// Whether the address belongs to a present member or to this peer. Derived from the table.
         var isKnown = false

@@ -14,7 +14,7 @@ package enum ForeignReason: UInt8, Hashable, Sendable {
     case secret
     /// The peers have no protocol version in common.
     case version
-    /// The clocks differ by more than `maxOffset`.
+    /// The two peers' clocks are too far apart.
     case clock
     /// The process dialled itself.
     case isSelf
@@ -34,7 +34,7 @@ package enum ForeignReason: UInt8, Hashable, Sendable {
 package enum Goodbye: UInt8, Hashable, Sendable {
     /// The connection is not needed, or no longer receives anything.
     case idle
-    /// Both sides dialled, and the connection opened by the lower ID survives.
+    /// Both peers dialled, and only the connection opened by the peer with the lower ID is kept.
     case duplicate
     /// A newer connection has replaced this unresponsive one.
     case replaced
@@ -68,7 +68,7 @@ package enum MembershipEvent: Hashable, Sendable {
     case addressUnreachable(PeerAddress)
     /// Two members respond at one address, because of a proxy or a wrong record. Both stay. Emitted at most once per 10 minutes.
     case addressConflict(PeerID, PeerID)
-    /// More than half of the members of a minute ago are suspect or dead, so this peer may be the one that is partitioned.
+    /// More than half of the peers that were members a minute ago are suspect or dead, so this peer may be partitioned from the cluster.
     case isolated
     /// An address responds but does not belong to this cluster. Emitted at most once per 10 minutes for each address.
     case foreignPeer(PeerAddress, ForeignReason)
@@ -127,7 +127,7 @@ extension GossipMachine {
         case clockSkew(PeerAddress)
         /// The result of ``Effect/resolve``, in any order and possibly with duplicates. An empty result keeps the previous addresses.
         case discovered([PeerAddress], failed: Bool)
-        /// Like a failed lookup, except that the name server reports that the names do not exist, so there may be no other peers yet.
+        /// A lookup failed because the name server reports that the DNS names do not exist, which may mean that no other peer has started.
         case nameUnknown
         case command(Command)
         /// The timer fired. Early, late and duplicate ticks are harmless.
@@ -155,14 +155,14 @@ extension GossipMachine {
     /// The outcome of a dial or connection. A dial gets exactly one of `established`, `refused`, `foreign` and `timedOut`. An open
     /// connection ends with exactly one of `resetByPeer`, `closedByPeer` and `timedOut`, even after ``Effect/close(_:_:)``.
     package enum ConnectionOutcome: Hashable, Sendable {
-        /// An outbound or inbound handshake succeeded, with the remote peer's record. If it has this peer's ID, it is another process.
+        /// A handshake in either direction succeeded. If the remote record has this peer's ID, another process is using that ID.
         case established(MemberRecord)
         /// The dial was reset, or was accepted and then closed before the handshake finished.
         case refused
         /// The handshake was rejected.
         case foreign(ForeignReason)
         case resetByPeer
-        /// The peer closed with this goodbye, or with none if `nil`. `protocolError` is also reported if this side sent it.
+        /// The peer closed with this goodbye, or without one if `nil`. A `protocolError` goodbye is reported whichever side sent it.
         case closedByPeer(Goodbye?)
         /// The dial timeout or the TCP user timeout expired, there is no route, or a local error such as a lack of descriptors occurred.
         case timedOut

@@ -63,8 +63,8 @@ package struct Member: Hashable, Sendable {
     package var status: MemberStatus
     /// The cause of death, which is set if and only if `status` is `dead`.
     package var cause: DeathCause?
-    /// The HLC reading of the peer that issued `dead` or `left`, at that moment, or 0 for other statuses. It is sent with the entry, so
-    /// that all peers purge the member at the same full hour 24 hours later.
+    /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. It is gossiped with the entry, so that
+    /// all peers purge the member at the same full hour, 24 hours later.
     package var since: UInt64
 
     package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {

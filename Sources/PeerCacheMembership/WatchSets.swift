@@ -1,12 +1,12 @@
 internal import PeerCacheCore
 
-/// Chooses the watchers that vote on a member's crash. They follow it in ID order, so that a join or death changes few of them.
+/// Chooses the watchers that vote on a member's crash. They are its successors in ID order, so a join or death changes few watchers.
 enum WatchSets {
-    /// The number of following members that are considered when spreading watchers over hosts and zones.
+    /// The number of a member's successors in ID order that are considered when spreading its watchers over hosts and zones.
     static let window = 64
 
     /// Returns the indices of up to `count` watchers of the member at `index` in an ID-ordered list, nearest first. In a small cluster, all
-    /// others are watchers. No host or zone supplies more than half, unless the window has too few alternatives. O(window).
+    /// other members are watchers. At most half share a host or zone, unless `window` leaves too few alternatives. O(window).
     static func watchers(of index: Int, among members: [MemberRecord], count: Int) -> [Int] {
         let others = members.count - 1
         guard others > count else { return (1..<max(1, members.count)).map { (index + $0) % members.count } }

@@ -107,7 +107,7 @@ package final class ClusterClock: Sendable {
         return tryMerge() || noteSuspension() && tryMerge()
     }
 
-    /// Adopts the cluster's time after this peer's clock lost a comparison. See ``ClusterTime/restart(at:)``.
+    /// Adopts the cluster's time after a handshake showed that this peer's clock must be reset. See ``ClusterTime/restart(at:)``.
     package func adoptClusterTime() -> Bool { change { $0.restart(at: counted) } }
 
     /// The total nanoseconds for which the host has been suspended, as last observed by ``noteSuspension()``.
@@ -160,7 +160,7 @@ package final class ClusterClock: Sendable {
         #endif
     }
 
-    /// The time until the next tenth of a second. All periodic work is aligned to these ticks, so that an idle peer wakes only once for it.
+    /// The time until the next tenth of a second. All periodic work runs on these boundaries, so that an idle peer wakes less often.
     package static var untilNextTick: Duration { .nanoseconds(100_000_000 - monotonicNanoseconds % 100_000_000) }
 
     /// The milliseconds since 1970. The wall clock can jump at any time, so do not use it for timeouts.

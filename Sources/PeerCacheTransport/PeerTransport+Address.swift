@@ -5,9 +5,9 @@ internal import PeerCacheMembership
 
 /// Chooses the address that this peer advertises.
 ///
-/// A peer that listens on a wildcard address advertises the local address of its route to the other peers. The first peer of a cluster has no
-/// such route yet, so it starts with a provisional address. It replaces that address once, as soon as discovery returns a reachable peer or
-/// another peer connects.
+/// A peer that listens on a wildcard address advertises the local address of its route to the other peers. The first peer of a cluster has
+/// no such route yet, so it starts with a provisional address. It replaces that address once, as soon as discovery returns a reachable peer
+/// or another peer connects.
 extension PeerTransport {
     /// A listener on `0.0.0.0` or `::`.
     struct WildcardListener {
@@ -66,7 +66,7 @@ extension PeerTransport {
         membership.handle(.command(.advertise(address)))
     }
 
-    /// Uses a link-local IPv4 address only if there is no other, because IPv6-only pods can have one that only serves for egress.
+    /// Picks a host to advertise. Link-local IPv4 addresses come last, because IPv6-only pods can have such an address just for egress.
     private static func preferredHost(among hosts: [String]) -> String? {
         let reachable = hosts.filter(\.isReachableFromOtherHosts)
         return reachable.first { !$0.isLinkLocalIPv4 } ?? reachable.first
@@ -84,7 +84,7 @@ extension PeerTransport {
         return hosts
     }
 
-    /// Prefers the default routes, then any interface. IPv6-only pods can have a link-local IPv4 address for egress, which is skipped.
+    /// Guesses this host's address from the default routes, then the interfaces. Skips link-local IPv4, which may be egress-only in a pod.
     private func guessHost(for listener: WildcardListener) async -> String {
         let interfaces = ((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress }
         let hosts = await localHosts(towards: Self.defaultRouteProbes, for: listener) + interfaces

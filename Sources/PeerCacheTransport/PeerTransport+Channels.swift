@@ -18,7 +18,6 @@ extension BindError {
     fileprivate var isInUse: Bool { (underlying as? IOError)?.errnoCode == EADDRINUSE }
 }
 
-/// Listening for and dialling connections.
 extension PeerTransport {
     /// Binds to the first free port in the configured range.
     func bind() async throws -> any Channel {
@@ -67,13 +66,13 @@ extension PeerTransport {
 
     /// The write buffer is kept small, because gossip cannot overtake data that has been written to the channel.
     static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(low: 64 * 1024, high: 128 * 1024)
-    /// The limit on unsent bytes in the kernel, which is small for the same reason. The default is several megabytes.
+    /// The limit on unsent bytes in the kernel. The default of several megabytes would delay gossip, which cannot overtake those bytes.
     private static let unsentBytesMax: ChannelOptions.Types.SocketOption.Value = 128 * 1024
 
     /// The milliseconds after which the kernel closes a connection with unacknowledged data. The default is about 15 minutes.
     private static let userTimeoutMilliseconds: ChannelOptions.Types.SocketOption.Value = 10_000
 
-    /// Sets the socket options. If the system lacks one, gossip is delayed more or a broken link is detected later.
+    /// Sets the socket options. If the system lacks an option, the only effect is slower gossip or later detection of a broken link.
     private static func setLimits(_ channel: any Channel) {
         channel.closeOnExec()
         #if canImport(Darwin)
@@ -248,7 +247,7 @@ extension PeerTransport {
         return result
     }
 
-    /// The number of peers that share this peer's time: itself and those it heard from recently. 0 for observers, so that none follow them.
+    /// The number of recently active peers, including this one, for weighting clocks. 0 on an observer, so that no peer adopts its time.
     private var recentlyActivePeerCount: Int {
         if isObserver { return 0 }
         let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds

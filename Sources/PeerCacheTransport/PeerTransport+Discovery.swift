@@ -8,7 +8,6 @@ private struct DiscoveryTimeout: Error, CustomStringConvertible {
     var description: String { "discovery timed out after \(limit)" }
 }
 
-/// Runs discovery, which finds the addresses of other peers.
 extension PeerTransport {
     /// Runs discovery on request, reloads renewed certificates and monitors file descriptors, until cancelled.
     package func run() async {

@@ -14,7 +14,7 @@ extension PeerTransport {
         for channel in children { channel.close(promise: nil) }
     }
 
-    /// Simulates a firewall that refuses connections to these addresses. Call it on both sides of the partition. An empty set heals it.
+    /// Simulates a firewall that refuses connections to these addresses. Call it on both sides. An empty set heals the partition.
     package func cutOff(from addresses: Set<PeerAddress>) {
         state.withLock { $0.cutOff = addresses }
         for connection in directory.everyConnection { endIfCutOff(connection) }
@@ -22,7 +22,7 @@ extension PeerTransport {
 
     func isCutOff(from address: PeerAddress) -> Bool { state.withLock { $0.cutOff.contains(address) } }
 
-    /// Closes the connection if it crosses the partition, which can happen if it was being dialled when the partition started.
+    /// Closes a connection that crosses a simulated partition, as happens if the dial was in flight when the partition started.
     func endIfCutOff(_ connection: PeerConnection) {
         if isCutOff(from: connection.record.address) { connection.channel.close(promise: nil) }
     }

@@ -54,7 +54,6 @@ package final class PeerTransport: Sendable {
         var hello: WireHello?
         /// The hellos of the dials in flight.
         var hellos: [ConnectionID: OwnHello] = [:]
-        /// The number of observer connections.
         var observers = 0
         /// When the last warning about being unable to open connections was logged, in monotonic nanoseconds.
         var shortageNotedAt: Int64?
@@ -99,13 +98,13 @@ package final class PeerTransport: Sendable {
     /// The current member list, or `nil` before ``start()``.
     package var view: MembershipView? { membership?.view }
 
-    /// The local health score, from 0 (healthy) to 7. It rises when this peer misses responses, which extends its timeouts.
+    /// The local health score, from 0 (healthy) to 7. It rises when this peer misses responses, and a higher score extends timeouts.
     package var healthScore: Int { membership?.healthScore ?? 0 }
 
-    /// The reason why this peer should not yet assume that it is alone, or `nil` if it knows other members or may assume so.
+    /// Why this peer cannot yet assume that it is alone. `nil` if it knows other members or has established that there are none.
     package var bootstrapStatus: BootstrapStatus? { configuration.discovery == nil ? nil : membership?.bootstrapStatus }
 
-    /// Whether this peer may not have found its cluster yet.
+    /// Whether this peer is still searching for its cluster.
     package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }
 
     // MARK: Lifetime

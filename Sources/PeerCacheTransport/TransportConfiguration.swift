@@ -52,7 +52,7 @@ package struct TransportConfiguration: Sendable {
 package struct ConnectionLimits: Sendable {
     /// The maximum number of outbound requests in flight. Further requests fail with `overloaded`.
     package var requestsMax = 8192
-    /// The maximum bytes of queued small items. Beyond it, requests fail with `overloaded`. At twice this, responses close the connection.
+    /// The maximum bytes of queued small items. Beyond it, requests fail with `overloaded`. At twice this limit, the connection is closed.
     package var outboundBytesMax = 16 * 1024 * 1024
     /// The maximum bytes of large values being sent at a time. Further values wait.
     package var largeBytesMax = 16 * 1024 * 1024

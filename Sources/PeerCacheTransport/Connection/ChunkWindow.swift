@@ -17,7 +17,7 @@ package struct ChunkWindow: Sendable {
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
     /// When the last acknowledgement arrived.
     private var lastAcknowledgedAt = Int64.min
-    /// The shortest round trip of a chunk over the current and previous periods, and in the current period alone.
+    /// The shortest chunk round trip over the last two windows of `period` chunks (`shortest`), and in the current one (`shortestNow`).
     private var shortest = Int64.max, shortestNow = Int64.max
     /// The number of chunks acknowledged in the current period.
     private var count = 0
@@ -28,7 +28,7 @@ package struct ChunkWindow: Sendable {
 
     package var isOpen: Bool { sent.count < size }
 
-    /// The time since which the full window has received no acknowledgement, or `nil` if another chunk may be sent.
+    /// When the sender started waiting for an acknowledgement because the window is full, or `nil` if another chunk may be sent.
     package var waitingSince: Int64? { isOpen ? nil : sent.first.map { max($0.at, lastAcknowledgedAt) } }
 
     package mutating func sent(at nanoseconds: Int64, isWhole: Bool = true) { sent.append((nanoseconds, isWhole)) }

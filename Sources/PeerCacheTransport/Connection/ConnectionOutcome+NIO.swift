@@ -29,7 +29,7 @@ extension GossipMachine.ConnectionOutcome {
     private static func errno(ofConnectionError error: any Error) -> CInt? {
         guard let failures = (error as? NIOConnectionError)?.connectionErrors else { return nil }
         let codes = failures.map { ($0.error as? IOError)?.errnoCode }
-        // A name counts as refused only if all its addresses refused. A reset counts too, because it can precede the connect's result.
+        // A host name counts as refused only if every address refused or reset the dial. A reset can arrive before `connect` returns.
         return codes.allSatisfy { $0 == ECONNREFUSED || $0 == ECONNRESET } && !codes.isEmpty ? ECONNREFUSED : nil
     }
 }

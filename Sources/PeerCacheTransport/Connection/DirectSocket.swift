@@ -41,8 +41,8 @@ final class DirectSocket: Sendable {
 }
 
 extension Channel {
-    /// Sets `FD_CLOEXEC`, which NIO does not. Otherwise, after a `kill -9`, a child process would keep the port and unresponsive
-    /// connections open. A child that is spawned before this call still inherits the socket. Must be called on the event loop.
+    /// Sets `FD_CLOEXEC`, which NIO leaves unset. Otherwise a child process would keep the port and connections open after this process is
+    /// killed with `kill -9`. A child that is spawned before this call still inherits the socket. Must be called on the event loop.
     package func closeOnExec() {
         _ = try? pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { fcntl($0, F_SETFD, FD_CLOEXEC) }
     }

@@ -2,8 +2,8 @@ package import NIOCore
 internal import PeerCacheCore
 
 extension EventLoop {
-    /// Runs `work` on this loop and waits for it, even if the task is cancelled. Returns `false` if the loop has been shut down. Such a
-    /// loop drops submitted work, so waiting on a future would hang.
+    /// Runs `work` on this loop and waits for it, even if the task is cancelled. Returns `false` if the loop has been shut down. A loop
+    /// that has been shut down drops submitted work, so waiting on a future instead would hang.
     package func perform(_ work: @escaping @Sendable () -> Void) async -> Bool {
         await withCheckedContinuation { continuation in
             execute { [completion = CompletionGuard(continuation)] in

@@ -15,8 +15,8 @@ final class HandshakeAdmission: Sendable {
     /// loopback) and reconnect together, because the dialer treats a connection closed here as refused, which is evidence of a crash.
     static let pendingPerHostMax = 32
     static let agreementsPerSecond = 200
-    /// The key agreements per second that one address may use freely. It gets more only while half of the total budget remains, because an
-    /// attacker can replay a captured hello indefinitely.
+    /// The key agreements per second allowed for one address. More are allowed only while half of the budget for all addresses remains,
+    /// because an attacker can replay a captured hello indefinitely.
     static let agreementsPerHost = 50
 
     private struct Pending {

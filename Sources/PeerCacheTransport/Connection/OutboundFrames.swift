@@ -29,7 +29,7 @@ package struct OutboundFrames {
     /// The cache name of the last traced request.
     package private(set) var lastCache = ""
 
-    /// The receiver needs ``LegacyTags``.
+    /// Whether the receiver runs an older protocol version, so that tags must be encoded as ``LegacyTags``.
     private let hasLegacyTags: Bool
 
     package init(hasLegacyTags: Bool = false) { self.hasLegacyTags = hasLegacyTags }

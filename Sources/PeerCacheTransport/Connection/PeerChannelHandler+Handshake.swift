@@ -100,7 +100,7 @@ extension PeerChannelHandler {
         case .accepted: break
         case .mustRestart: return fail(.timedOut, sending: .idle, context)
         case .rejected:
-            // For an outbound connection, the evidence below reports the skew.
+            // For an outbound connection, the `.foreign(.clock)` outcome below reports the skew.
             if GossipMachine.isInbound(id) { owner.clockSkewed(hello.record.address) }
             return fail(.foreign(.clock), sending: .clockSkew, context)
         }
@@ -113,7 +113,7 @@ extension PeerChannelHandler {
         scheduleSweep(of: connection, context.eventLoop)
         owner.requestHandler.opened(connection)
         owner.established(connection)
-        guard case .open = phase else { return }  // `established` closes the connection if the peer is cut off.
+        guard case .open = phase else { return }  // `established` closes the connection if a test partitioned the peer.
         owner.requestHandler.opened(connection)
         connection.readStarted()
     }

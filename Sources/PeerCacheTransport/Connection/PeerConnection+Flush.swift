@@ -31,10 +31,10 @@ extension PeerConnection {
 
     private func hasFewCalls(_ state: borrowing State) -> Bool { max(state.table.count, state.answersRead) <= Self.directCallsMax }
 
-    /// Writes from the calling thread if few requests are in flight, to avoid waking the event loop. Hold the lock to preserve the order.
+    /// Writes from the calling thread if few requests are in flight, to avoid waking the event loop. The lock must be held to keep order.
     /// - Returns: `true` if nothing is left to flush.
     func sendDirectly(_ state: inout State) -> Bool {
-        // If no flush is scheduled, the only older data still queued is chunks that do not fit the window.
+        // Do not overtake older data. If no flush is scheduled, only chunks that are waiting for the chunk window can still be queued.
         guard !state.isFlushScheduled, !state.mayHoldBytes, hasFewCalls(state), state.large.isEmpty,
             state.frames.byteCount <= Self.directBytesMax, let socket = state.direct
         else { return false }

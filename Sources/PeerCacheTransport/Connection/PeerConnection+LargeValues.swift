@@ -3,7 +3,7 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 
-/// Sends values above ``WireLimits/chunkBytes``. Both ends limit the memory for them, so senders queue until they can reserve some.
+/// Sends values above ``WireLimits/chunkBytes``. Both ends limit the memory for such values, so a sender must first wait for a reservation.
 extension PeerConnection {
     /// A value that is being sent in chunks.
     struct LargeValue {
@@ -26,7 +26,7 @@ extension PeerConnection {
         let bytes: Int
         /// Whether this queue is the only thing that keeps the value in memory.
         let isRetainedByQueue: Bool
-        /// Returns whether the caller has stopped waiting, or is `nil` if it never does. Called under the lock.
+        /// Returns whether the caller has stopped waiting. `nil` if the caller never abandons the value. Called under the lock.
         var isAbandoned: (@Sendable () -> Bool)?
         let deadlineNanoseconds: Int64
         let completion: @Sendable (PeerCallError?) -> Void
@@ -49,7 +49,7 @@ extension PeerConnection {
             waiting.firstIndex { $0.id == reservationID }.map { waiting.remove(at: $0) }
         }
 
-        /// Removes and returns the expired waiters, and the oldest of those without a waiting caller once they exceed `leftBytesMax`.
+        /// Removes and returns expired reservations. Also removes the oldest abandoned reservations if their total exceeds `leftBytesMax`.
         mutating func removeExpired(nowNanoseconds: Int64, leftBytesMax: Int) -> [PendingReservation] {
             var expired: [PendingReservation] = [], rest = Deque<PendingReservation>(), leftBytes = 0
             for one in waiting.reversed() {
@@ -94,8 +94,8 @@ extension PeerConnection {
         }
     }
 
-    /// Reserves memory for a large response in FIFO order, and then calls `body`, which must respond and call ``releaseReservation(room:)``. `body`
-    /// is not called if the request is cancelled, the connection closes, or the queue is full.
+    /// Reserves memory for a large response in FIFO order. Then calls `body`, which must respond and call ``releaseReservation(room:)``.
+    /// `body` is not called if the request is cancelled, the connection closes, or the queue is full.
     /// - Parameter isRetainedByQueue: Whether `body` keeps the value in memory. Such responses have their own limit.
     package func reserve(for bytes: Int, request id: UInt64, isRetainedByQueue: Bool, _ body: @escaping @Sendable () -> Void) {
         wait(

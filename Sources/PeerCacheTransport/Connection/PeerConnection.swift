@@ -43,7 +43,7 @@ package final class PeerConnection: Sendable {
         /// Whether the peer has sent nothing for `unresponsiveTimeout`. This is decided on the event loop, after reading, so that a pause
         /// of this process is not mistaken for an unresponsive peer.
         var isUnresponsive = false
-        /// How long the probe had been unanswered at the last sweep. A request with a shorter ``SilenceLimit`` is not sent.
+        /// How long the liveness probe had been unanswered when last checked. Requests with a shorter ``SilenceLimit`` fail at once.
         var unansweredNanoseconds: Int64 = 0
         /// The number of received gossip messages that have not been handled yet, and its high-water mark.
         var gossipQueued = 0
@@ -52,7 +52,7 @@ package final class PeerConnection: Sendable {
         var transfers: UInt64 = 0
         var ending = CloseState()
 
-        /// The probe that the peer has not answered yet, if there is one.
+        /// The unanswered liveness probe, if there is one.
         var silence: SilenceLimit.Silence? {
             lastProbeNanoseconds > lastReceivedNanoseconds
                 ? SilenceLimit.Silence(lastReceived: lastReceivedNanoseconds, probedAt: lastProbeNanoseconds) : nil
@@ -109,7 +109,6 @@ package final class PeerConnection: Sendable {
     // MARK: Requests
 
     /// Sends a request and waits for its response.
-    ///
     /// - Parameters:
     ///   - nowNanoseconds: The current monotonic time.
     ///   - deadlineNanoseconds: The monotonic deadline, which is checked every 100 ms.
@@ -117,11 +116,11 @@ package final class PeerConnection: Sendable {
     ///     memory to send it, at most until the deadline.
     ///   - mustSend: Whether to send the request even if the task is cancelled, as replication requires. Cancellation then only ends the
     ///     wait, except that a large value that is still waiting for memory is not sent.
-    ///   - isAbandoned: Returns whether the caller has stopped waiting. The newest ``ConnectionLimits/largeBytesMax`` of such abandoned large
-    ///     values stay queued, and older ones fail with `overloaded`.
-    ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive, for requests that another peer can serve.
-    ///     Other requests wait ``ConnectionLimits/unresponsiveTimeout`` for an unresponsive peer.
-    ///   - silenceLimit: Fails the call with `timedOut` sooner than that, if the peer sends nothing for this many nanoseconds.
+    ///   - isAbandoned: Returns whether the caller has stopped waiting. Abandoned large values stay queued up to a total of
+    ///     ``ConnectionLimits/largeBytesMax``. Beyond that, the oldest fail with `overloaded`.
+    ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive, for requests that another peer can
+    ///     serve. Other requests wait ``ConnectionLimits/unresponsiveTimeout`` for an unresponsive peer.
+    ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this many nanoseconds.
     ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
         nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds, deadlineNanoseconds: Int64, large: ByteBuffer? = nil,
@@ -231,8 +230,9 @@ package final class PeerConnection: Sendable {
         return dropped
     }
 
-    /// Sends a response. If the queue is full, a response with a value is replaced by `overloaded`. Others are still queued, because they
-    /// report what was done. At twice the limit, the peer is evidently not reading, and the connection is closed.
+    /// Sends a response. If the send queue is full, a response with a value is replaced by `overloaded`, but other responses are still
+    /// queued because they report what was done. If the queue reaches twice its limit, the peer is not reading, so the connection is
+    /// closed.
     /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``reserve(for:request:isRetainedByQueue:_:)``.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
         let (overflows, schedules): (Bool, Bool) = state.withLock { state in
@@ -325,11 +325,11 @@ package final class PeerConnection: Sendable {
     /// Whether the channel is currently unwritable.
     package var isStalled: Bool { state.withLock { $0.stalledSince != nil } }
 
-    /// For tests.
+    /// The number of received gossip messages that are waiting to be handled, for tests.
     package var gossipQueued: Int { state.withLock { $0.gossipQueued } }
     package var gossipQueuedPeak: Int { state.withLock { $0.gossipQueuedPeak } }
 
-    /// Cancels a request whose task was cancelled. If it is not registered yet, `call` notices the cancellation after registering it.
+    /// Cancels a request whose task was cancelled. If the request is not registered yet, `call` cancels it after registering it.
     private func giveUp(_ registered: borrowing Atomic<UInt64>) {
         let (waiter, schedules, freesBudget) = state.withLock { state in
             let id = registered.load(ordering: .relaxed)

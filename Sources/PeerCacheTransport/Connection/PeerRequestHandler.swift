@@ -8,7 +8,7 @@ package protocol PeerRequestHandler: Sendable {
     /// Called when the peer has cancelled a request.
     func cancelled(requestID: UInt64, on connection: PeerConnection)
     func invalidated(_ invalidation: WireInvalidation, by peer: PeerID)
-    /// Called twice, before and after the connection is made available. Messages posted in the first call precede all requests.
+    /// Called twice, before and after callers can look up the connection. Messages posted in the first call are sent before any request.
     func opened(_ connection: PeerConnection)
     func closed(_ connection: PeerConnection)
 }

@@ -59,7 +59,7 @@ package struct RequestTable<Waiter> {
     }
 
     /// Removes and returns the requests that are past their deadline or were sent before `sentBefore`. O(table).
-    /// - Parameter silence: An unanswered probe. Requests whose ``SilenceLimit`` it exceeds are removed as well.
+    /// - Parameter silence: An unanswered liveness probe. If given, requests that have exceeded their ``SilenceLimit`` are removed too.
     package mutating func takeExpired(nowNanoseconds: Int64, sentBefore: Int64, silence: SilenceLimit.Silence? = nil) -> [(
         id: UInt64, waiter: Waiter
     )] {

@@ -72,7 +72,7 @@ package struct OutgoingFrames: Sendable {
         frames.writeRepeatingByte(0, count: count * AESGCM.tagBytes)
         frames.withUnsafeMutableReadableBytes { bytes in
             guard let start = bytes.baseAddress else { return }
-            // Work backwards, because each frame shifts by the tags of the frames before it. There is rarely more than one.
+            // Work backwards, because each frame moves up to make room for the authentication tags before it. Usually `count` is 1.
             for index in (0..<count).reversed() {
                 let frame = start + UnsafeRawPointer(start).offset(ofFrame: index), length = end - (frame - start)
                 let target = frame + index * AESGCM.tagBytes

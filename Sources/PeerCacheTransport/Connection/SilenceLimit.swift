@@ -1,7 +1,7 @@
 /// How long a request waits for a peer that sends nothing at all.
 ///
-/// A read may legitimately wait for a load at its owner, so it cannot have a short timeout. With a silence limit it still ends on time
-/// if the owner is unresponsive. The connection sends a probe early, which a responsive peer answers at once. All times are monotonic
+/// A read cannot have a short timeout, because the key's owner may still be loading the value. This limit lets the read fail quickly if the
+/// owner is unresponsive. The connection sends a liveness probe early, which a responsive peer answers at once. All times are monotonic
 /// nanoseconds.
 package struct SilenceLimit: Sendable {
     /// An unanswered probe.
@@ -21,7 +21,7 @@ package struct SilenceLimit: Sendable {
     /// - Parameter lastReceived: When the peer last sent anything.
     package func needsProbe(lastReceived: Int64, now: Int64) -> Bool { now - max(start, lastReceived) >= duration / 4 }
 
-    /// The peer always gets half of the duration to answer the probe, so that a pause of this process is not mistaken for its silence.
+    /// Whether the limit has expired. The peer always gets half of `duration` to answer the probe, so a local pause cannot cause a timeout.
     package func isExceeded(by silence: Silence, now: Int64) -> Bool {
         now - max(start, silence.lastReceived) >= duration && now - silence.probedAt >= duration / 2
     }

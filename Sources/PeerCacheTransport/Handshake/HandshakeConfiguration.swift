@@ -85,7 +85,7 @@ package struct HandshakeEntropy: Sendable, Redacted {
     package init(using generator: inout some RandomNumberGenerator, withKey: Bool) {
         nonce = Self.randomBytes(from: &generator).withUnsafeBytes { Array($0) }
         privateKey = withKey ? Self.randomBytes(from: &generator) : nil
-        // The public key is the agreement with the curve's base point: RFC 7748, section 6.1.
+        // An X25519 public key is the key agreement between the private key and the curve's base point (RFC 7748, section 6.1).
         let publicKey = privateKey.flatMap { Cryptography.x25519($0, [9] + [UInt8](repeating: 0, count: 31)) }
         self.publicKey = publicKey?.withUnsafeBytes { Array($0) } ?? [UInt8](repeating: 0, count: 32)
     }
@@ -119,7 +119,7 @@ package struct FrameKeys: Sendable, Redacted {
 }
 
 extension HandshakeResult {
-    /// Returns the connection's sealer and opener, or `nil` without a secret. Call this only once, because both start at the first frame.
+    /// Returns the connection's sealer and opener, or `nil` without a secret. Call this only once, or frame numbers would be reused.
     package func frameCipher(isDialer: Bool) -> (sealer: FrameSealer, opener: FrameOpener)? {
         guard let frameKeys else { return nil }
         let out = isDialer ? frameKeys.dialerToListener : frameKeys.listenerToDialer

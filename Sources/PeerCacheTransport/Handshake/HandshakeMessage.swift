@@ -146,7 +146,7 @@ extension [UInt8] {
         append(bigEndian: id.low)
     }
 
-    /// The caller has checked the message's size.
+    /// Reads a big-endian integer. The caller must have checked the message's size.
     fileprivate func bigEndian<Value: FixedWidthInteger & UnsignedInteger>(at offset: Int) -> Value {
         self[offset..<offset + Value.bitWidth / 8].reduce(0) { $0 << 8 | Value(truncatingIfNeeded: $1) }
     }

@@ -2,7 +2,7 @@ internal import PeerCacheCore
 
 /// The action that the channel handler must take in response to a hello.
 package enum ListenerStep: Sendable, Hashable {
-    /// Send these 128 bytes and wait for the finish.
+    /// Send these 128 bytes and wait for the dialer's finish message.
     case answer([UInt8])
     /// Send these 128 bytes and close.
     case refuse([UInt8], HandshakeRefusal)
@@ -33,7 +33,7 @@ package struct ListenerHandshake: Sendable {
     package var needsAgreement: Bool { !configuration.isInsecure }
 
     /// Runs the checks that need no X25519 work, and returns the rejection or `nil` if they pass. Call this before the key agreement rate
-    /// limiter, so that clients that do not know the key ID cannot exhaust it.
+    /// limiter, so that clients without a valid key ID cannot use up the rate limit.
     /// - Complexity: A few comparisons. It allocates only for a rejection.
     package func refusal(of bytes: [UInt8]) -> ListenerStep? {
         guard case .failure(let error) = screen(bytes) else { return nil }

@@ -1,7 +1,7 @@
 package import PeerCacheCore
 internal import PeerCacheMembership
 
-/// The established connections by peer. The transport maintains it, and callers look up the connection for each request in it.
+/// The established connections, indexed by peer. The transport maintains the directory, and callers use it to route each request.
 package final class ConnectionDirectory: Sendable {
     private struct State {
         var byID: [ConnectionID: PeerConnection] = [:]

@@ -42,7 +42,7 @@ package final class MutualTLS: Sendable {
     private let state: Lock<State>
 
     /// Reads the files.
-    /// - Parameter period: How often ``follow()`` reloads them.
+    /// - Parameter period: How often ``reloadPeriodically()`` reloads them.
     /// - Throws: ``SecurityConfigurationError`` if a file cannot be read or the key does not match the certificate.
     package init(
         _ files: CertificateFiles, logger: Logger, pollingEvery period: Duration = .seconds(10)
@@ -124,7 +124,7 @@ private struct Contents: Equatable {
     /// but the file may contain only the intermediate CA that signs peer certificates, as cert-manager's `ca.crt` does.
     private static func anchor(_ certificate: NIOSSLCertificate) throws -> NIOSSLCertificate {
         let bytes = try certificate.toDERBytes()
-        // Do not mark a leaf certificate, because its peer could then sign certificates for others.
+        // Do not mark a leaf certificate as a trust anchor, because its holder could then sign certificates for others.
         guard isAuthority(bytes) else { return certificate }
         // This is the encoding that `openssl x509 -addtrust serverAuth -addtrust clientAuth` produces.
         let purposes: [UInt8] = [1, 2].flatMap { [0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, $0] }

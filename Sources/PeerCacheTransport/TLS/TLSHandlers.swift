@@ -42,7 +42,7 @@ final class TLSPreface: ChannelInboundHandler {
             context.fireErrorCaught(LinkRefusal(reason: first == UInt8(ascii: "H") ? .http : .encryption))
             return context.close(promise: nil)
         }
-        // Responding costs a signature before the client has authenticated.
+        // Rate-limit TLS handshakes, because the listener must compute a signature before the client has authenticated.
         guard isDialer || mayAgree(context.remoteAddress?.ipAddress ?? "") else {
             isRefused = true
             return context.close(promise: nil)
@@ -52,7 +52,7 @@ final class TLSPreface: ChannelInboundHandler {
     }
 }
 
-/// Follows the TLS handler, which verifies the certificate chain but not the name. It drops all data until the name has been accepted.
+/// Drops all inbound data until the name in the remote certificate is accepted, because the TLS handler verifies only the chain.
 final class CertificateGate: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
