@@ -8,7 +8,8 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct ClusterTimeTests {
     private static let second: Int64 = 1_000_000_000, wall: UInt64 = 1_700_000_000_000
 
-    /// A simulated peer, with the number of members that it believes share its time. After a pause, that number is too high at first.
+    /// A simulated peer. It tracks how many members it believes share its cluster time. Right after the peer resumes from a pause, that
+    /// count is too high.
     private struct Peer {
         let id: PeerID
         var time: ClusterTime
@@ -74,7 +75,7 @@ import PeerCacheTestTraits
         #expect([one, other].map { $0.milliseconds(at: 0) } == [60_000, 60_000])
     }
 
-    /// At first the paused peer still counts all members, which is one more than the other peers count.
+    /// When the paused peer resumes, it still counts itself and all other peers as members, so its member count is one higher than theirs.
     @Test func pausedPeerAdoptsClusterTimeWithoutMovingOtherPeers() {
         for left in 1...4 {
             var others = (1...UInt64(left)).map { Peer($0, members: left) }

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
         #expect(!outbox.covers(key(1)) && outbox.isEmpty)
     }
 
-    /// Until a write is stored, the store still has the old value, which would be sent instead.
+    /// If the outbox sent a key before its write was stored, it would read and send the key's old value.
     @Test func writeIsSentOnlyAfterItIsStored() {
         var outbox = Outbox(bytesMax: 10_000)
         outbox.enqueue(key(1), hash: 1, stamp(1), isInProgress: true)

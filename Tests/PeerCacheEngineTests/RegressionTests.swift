@@ -12,7 +12,8 @@ import PeerCacheTestTraits
 
 /// Regression tests for engine defects, each with the input that triggers the defect.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct RegressionTests {
-    /// If all values are deferred, the 64 individual responses must not overflow the owner's queue, which would close the connection.
+    /// The 64 values are too large for a batch response, so the owner sends them individually. These responses must not overflow its send
+    /// queue, because an overflow closes the connection.
     @Test func manyLargeValuesAtOnceDoNotCloseTheConnection() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(256) }) { peers in
             let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero)) }
@@ -66,7 +67,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If such a peer were marked as having missed writes, it would repeatedly fetch its slots again, for all caches.
+    /// One peer has not registered the cache. If the owner marked that peer as having missed writes, the peer would fetch its slots again
+    /// and again, for all caches.
     @Test func peerWithoutTheCacheIsNotMarkedOutOfSync() async throws {
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
@@ -146,8 +148,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Other peers may find this peer before its own discovery ends. If it acted as the owner of all keys, it would report misses for
-    /// values that they store, and acknowledge writes that have no replica.
+    /// Other peers may contact a new peer before its own discovery has ended. If the new peer acted as the owner of all keys, it would
+    /// report misses for values that the others store, and acknowledge writes that have no replica.
     @Test func peerDoesNotActAsOwnerDuringDiscovery() async throws {
         let discovery = SlowDiscovery(address: "\(ClosedPorts.first)", delay: .seconds(60))
         try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { newcomer in

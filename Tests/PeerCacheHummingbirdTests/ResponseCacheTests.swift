@@ -151,7 +151,7 @@ import PeerCacheTestTraits
             for (host, path) in [("shop/products", "/1"), ("shop", "/products/1"), ("", "/shop/products/1")] {
                 for _ in 0..<2 { #expect(try await sites[0].send(path, host: host).body.hasPrefix("\(host) \(path) ")) }
             }
-            // Peers of the first release concatenate the host and the path without a separator.
+            // Peers of the first release build a page's key by concatenating the host and the path without a separator.
             let policy = CachePolicy(
                 audience: .everyone, freshMilliseconds: 60_000, staleWhileRevalidateMilliseconds: 0, staleIfErrorMilliseconds: 0)
             let old = Page(

@@ -64,7 +64,7 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == .unlisted, "CoreDNS caches an unknown name for 30 s")
         _ = bench.advance(by: .seconds(6))
         #expect(bench.machine.bootstrapStatus == nil)
-        // A failing name server confirms nothing, and one that has just recovered may not know all peers yet.
+        // A failed lookup does not show that the name is unknown. A name server that has just recovered may also not list all peers yet.
         _ = bench.handle(.discovered([], failed: true))
         #expect(bench.machine.bootstrapStatus == .undiscovered)
         _ = bench.handle(.nameUnknown)
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == nil)
     }
 
-    /// A DNS response without this peer's address may predate its start, and so may omit other new peers too.
+    /// A DNS response that omits this peer may have been cached before the peer started, so it may omit other new peers too.
     @Test(arguments: [true, false]) func peerWaitsUntilDiscoveryListsIt(isListedLater: Bool) throws {
         var configuration = GossipConfiguration()
         configuration.expectsOwnAddressInDiscovery = true

@@ -61,7 +61,8 @@ import PeerCacheTestTraits
 
     @Test func newConnectionReplacesUnresponsiveOne() throws {
         let bench = try GossipBench()
-        let stuck = bench.accept(GossipBench.record(3))  // The lower ID dialled it, so it would survive if it were responsive.
+        // The peer with the lower ID dialled this connection, so it would win against a duplicate if it were responsive.
+        let stuck = bench.accept(GossipBench.record(3))
         let effects = bench.advance(by: .milliseconds(1_400))
         let dial = try #require(effects.dialIDs.last)
         #expect(!effects.pings(3).isEmpty)
@@ -81,7 +82,8 @@ import PeerCacheTestTraits
         #expect(bench.advance(by: .seconds(20)).dialled.isEmpty)
     }
 
-    /// The peer says goodbye on a connection that it does not yet know was closed as a duplicate. It has not accepted the other one yet.
+    /// The machine closes its outbound connection to member 3 as a duplicate. Member 3 has not noticed yet, and sends its goodbye on that
+    /// connection.
     @Test func leavingGoodbyeOnClosedDuplicateMarksMemberLeft() throws {
         let bench = try GossipBench()
         let outbound = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)

@@ -136,7 +136,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(table, from: sender, on: connection)).events == [.suspected(GossipBench.id(7))])
     }
 
-    /// The peer has already refuted a suspicion, but still lost its slots. Another incarnation confirms that it has seen the death report.
+    /// The machine refutes a suspicion, and then learns that it was also declared dead and has lost its slots. It raises its incarnation
+    /// again to confirm that it has seen the death report.
     @Test func lateReportOfOwnDeathIsRefutedAgain() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
@@ -239,7 +240,8 @@ import PeerCacheTestTraits
             ])
     }
 
-    /// The machine dials the other process with its origin tag. The one that started later must generate a new ID.
+    /// Gossip reports another process with the same origin tag, so the machine dials that process. Whichever of the two started later must
+    /// generate a new ID.
     @Test(arguments: [UInt64(1), 9]) func originTagConflictIsVerifiedByDialling(startedAt: UInt64) throws {
         var me = GossipBench.record(5)
         me.hlc = 5

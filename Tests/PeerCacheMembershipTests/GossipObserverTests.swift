@@ -110,7 +110,7 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == nil && bench.status(3) == .alive)
     }
 
-    /// The peer's cutoff may be either before or after a death that the observer knows about.
+    /// The observer knows of a member that died at time 15. It must purge that member only if the peer's purge cutoff is later.
     @Test(arguments: [UInt64(10), 20]) func observerAdoptsPeersPurgeCutoff(cutoff: UInt64) throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)

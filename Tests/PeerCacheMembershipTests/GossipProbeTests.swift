@@ -101,7 +101,7 @@ import PeerCacheTestTraits
         let alone = try time(confirmedBy: [8]), twice = try time(confirmedBy: [8, 9]), full = try time(confirmedBy: [8, 9, 10, 11])
         let repeated = try time(confirmedBy: [8, 8, 8])
         #expect(full >= .milliseconds(3_380) && full <= .milliseconds(3_500), "\(full)")
-        // The machine's own probe eventually adds a confirmation too.
+        // The machine's own failed probe eventually confirms the suspicion too, so `twice` may be as short as `full`.
         #expect(twice >= full && twice < alone, "\(full) \(twice) \(alone)")
         #expect(repeated == alone, "repeated accusations by one peer are not confirmations")
     }
@@ -155,7 +155,8 @@ import PeerCacheTestTraits
         #expect(starts.count <= 6, "a period of up to eight seconds instead of one: \(starts.count)")
     }
 
-    /// A peer whose frames are rejected loses each connection immediately. Probing it every time would starve the other members of probes.
+    /// If a member's frames are rejected, each of its connections closes immediately. Probing that member after every close would leave no
+    /// probes for the other members.
     @Test func repeatedTimeoutsDoNotStarveOtherProbes() throws {
         let (bench, _) = try bench([3, 7, 8])
         var probed: [PeerID: Int] = [:]

@@ -69,7 +69,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.discovered(many, failed: false)).traces == [.candidatesDropped(4)])
     }
 
-    /// The address may be a proxy that routes elsewhere next time, and it may be the only address that discovery returns.
+    /// A dial that reaches the machine itself may have gone through a proxy that routes elsewhere next time. The address may also be the
+    /// only one that discovery returns.
     @Test func ownAddressIsSkippedAndRetriedLater() throws {
         let bench = try GossipBench()
         let proxy = GossipNetwork.address(20)
@@ -237,7 +238,7 @@ import PeerCacheTestTraits
         claimant.address = peer.address
         let effects = bench.handle(.connection(GossipMachine.inbound(9), .established(claimant)))
         #expect(effects.events == [.joined(claimant)] && effects.dialled.contains(peer.address))
-        // The claimant responds at the address, but the old member responds too, so both stay.
+        // The new member responds at the shared address, but the old member responds too, so both stay.
         let id = try #require(effects.dialIDs.first)
         let challenge = try #require(bench.handle(.connection(id, .established(claimant))).pings(7).first)
         let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [])
@@ -304,7 +305,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(report, from: peer.id, on: connection)).events.isEmpty, "one warning per 10 minutes")
     }
 
-    /// The process that started later gives up the ID. If both have the same start time, as clones of one snapshot do, the dialer does.
+    /// Of two processes with the same ID, the one that started later generates a new ID. Clones of one snapshot have the same start time,
+    /// and then the dialer generates the new ID.
     @Test(arguments: [
         (hlc: UInt64(1), isInbound: true, loses: true), (9, true, false), (5, true, false), (5, false, true), (9, false, false),
     ])
@@ -367,7 +369,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(.updates(placement: 0, [update]), from: peer.id, on: dial.id)).events == [.returned(back)])
     }
 
-    /// A paused member resumes with a suspicion in its socket buffers. It refutes that without knowing that it was also declared dead.
+    /// A paused member resumes and finds a suspicion in its socket buffers. It refutes the suspicion without knowing that it was also
+    /// declared dead.
     @Test func returningMemberReceivesItsDeathReport() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))

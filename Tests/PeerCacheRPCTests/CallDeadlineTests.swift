@@ -255,7 +255,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Without this shortcut, each key of a large transaction would wait for its own attempts to time out.
+    /// A transaction that is past its deadline skips an unresponsive owner. Otherwise, each key of a large transaction would wait for its
+    /// own attempts to time out.
     @Test(.realTime) func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), stall = DispatchSemaphore(value: 0)
         defer { group.shutdownGracefully { _ in } }
@@ -276,7 +277,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A lock first completes a pending removal of its key, and fetches a large value with a request of its own.
+    /// Locking a key can take extra requests: one to complete a pending removal of the key, and one to fetch a large value. Both must use
+    /// the lock's deadline.
     @Test(arguments: [RequestKind.remove, .get]) func stepsOfLockingKeepTheDeadlineOfTheLock(step: RequestKind) async throws {
         let large = FoundValue(
             bytes: ByteBuffer(repeating: 0, count: 100_000), object: nil, stamp: .zero, ttlMilliseconds: nil, source: .own)

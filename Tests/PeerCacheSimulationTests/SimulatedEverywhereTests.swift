@@ -13,8 +13,8 @@ import PeerCacheTestTraits
         #expect(simulation.confirmed > 10 && simulation.loads > 10 && simulation.kills > 0 && simulation.cuts > 0)
     }
 
-    /// With these mutants, a new instance can get an older value from a peer that does not know it, or that the reloading instance does not
-    /// know.
+    /// With the first mutant, a new instance can get an older value from a peer that does not know it as a member. With the second, it can
+    /// get an older value from a peer that the reloading instance does not know.
     @Test(arguments: [SimulatedEverywhere.Mutant.answersNonMembers, .confirmsToAll]) func mutantsAreDetected(
         mutant: SimulatedEverywhere.Mutant
     ) {

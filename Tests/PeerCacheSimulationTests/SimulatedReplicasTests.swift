@@ -56,7 +56,8 @@ import PeerCacheTestTraits
         #expect(simulation.statistics.pauses > 0)
     }
 
-    /// A write that two of three replicas have acknowledged survives the crash of one of them, even if another was paused during the write.
+    /// Two of three replicas acknowledge a write while one replica is paused. The write must survive the crash of either replica that
+    /// acknowledged it.
     @Test(arguments: Seeds.chosen(1...6)) func acknowledgedWriteSurvivesCrash(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(acknowledging: seed))
         try simulation.run()
@@ -88,14 +89,16 @@ import PeerCacheTestTraits
     /// To run thousands of seeds, use `peercache-sim --profile long`, which takes minutes in a release build.
     @Test(arguments: [24, 28, 41, 1528] as [UInt64]) func regressionSeedsPass(seed: UInt64) throws { try expectNoProblem(seed) }
 
-    /// An owner that accepts writes while it is fetching a slot must keep them if the next partition cuts off its sources.
+    /// An owner accepts writes while it is fetching a slot. It must keep those writes if another partition cuts it off from the peers that
+    /// it is fetching from.
     @Test func consecutivePartitionsLoseNoWrites() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 9_299)
         (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, true)
         try expectNoProblem(scenario)
     }
 
-    /// If an owner that loses its slot while fetching it does not count as the last owner, a read can return an older value.
+    /// An owner can lose a slot while it is still fetching that slot. It must still count as the slot's last owner, or a read could return
+    /// an older value.
     @Test func consecutiveJoinsCauseNoStaleReads() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 10_079_899)
         (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, false)

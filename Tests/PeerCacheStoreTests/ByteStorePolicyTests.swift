@@ -158,7 +158,7 @@ import PeerCacheTestTraits
         #expect(subject.store.usage(of: cache).entries == 499 && !subject.read(subject.key(3, cache)))
     }
 
-    /// A shard evicts its own values for its writes, and setting a quota on a full cache evicts evenly from all shards.
+    /// A write evicts values only from its own shard. Setting a quota on a full cache must therefore evict evenly from all shards.
     @Test(arguments: PolicyKind.allCases)
     func quotaIsSharedEvenlyAmongShards(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 64 << 20, shards: 8)

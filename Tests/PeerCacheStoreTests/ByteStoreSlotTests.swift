@@ -26,7 +26,8 @@ import PeerCacheTestTraits
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    /// During a transfer, a cache's entries are checked against the watermarks of their sources, not against those of other caches.
+    /// During a transfer, a cache's entries are checked against the watermarks of the sending peers. The watermarks that other caches have
+    /// left in the slot are ignored.
     @Test func transferIgnoresExistingWatermarksOfSlot() throws {
         let fixture = try Fixture(), store = fixture.store
         let other = try store.register("others")
@@ -41,7 +42,7 @@ import PeerCacheTestTraits
         store.beginTransfer(fixture.slot, [fixture.cache])
         #expect(fixture.apply(first, Fixture.stamp(50)) == .stored)
         #expect(fixture.apply(foreign, Fixture.stamp(99)) == .discarded)
-        // One source sends its watermark, and another source that missed the removal sends an older entry.
+        // One peer sends its watermark. Another peer has missed the removal and sends an older entry.
         raiseWatermarks(to: 70)
         #expect(fixture.apply(second, Fixture.stamp(60)) == .discarded)
         #expect(fixture.apply(second, Fixture.stamp(80)) == .stored)

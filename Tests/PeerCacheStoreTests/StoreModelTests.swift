@@ -275,7 +275,7 @@ private struct ModelRun {
         if isExact || model.entries.allSatisfy({ !cleared.isCleared($0.key, $0.value) }) {
             model.evict(evictions(since: before, sparing: nil), sparing: nil)
         } else if store.memory.evictions > before {
-            // The sweep also made room for a sketch. Some of its victims may have been cleared anyway.
+            // The sweep has also evicted entries to make room for a frequency sketch. Some of those entries may belong to a cleared cache.
             let evicted = model.entries.filter { !cleared.isCleared($0.key, $0.value) && store.storedInfo($0.key.id, $0.key.bytes) == nil }
             guard agree(evicted.count <= store.memory.evictions - before, true, "evictions of a sweep") else { return false }
             model.evict(.keys(Array(evicted.keys)), sparing: nil)

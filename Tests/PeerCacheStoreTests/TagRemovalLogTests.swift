@@ -78,7 +78,7 @@ import PeerCacheTestTraits
         for batch in 0..<30 {
             remove((100 * batch..<100 * batch + 100).map(tag), at: 20)
             if sweepsInBackground { fixture.store.sweepRemovedTags(workMax: 1 << 20) }
-            // This write arrives when the sweep for the record may have passed already.
+            // Store an old value with the removed tag late, when the background sweep for that removal may already have passed its slot.
             if batch == 6 { store(late, tags: [tag(-1)], at: 2) }
         }
         #expect(fixture.store.tagLog.discardedClock(in: fixture.cache) > StoreFixture.stamp(10).clock)

@@ -103,7 +103,8 @@ import PeerCacheTestTraits
         #expect(target.store.legacyTagRemovals == fixture.store.legacyTagRemovals && target.store.legacyTagRemovals.count == 4)
     }
 
-    /// The legacy clocks have false positives, but a value that one of them removes must not affect other keys.
+    /// Legacy tag removals are approximate, so they can also remove a value with a different tag. Such a false positive must not affect
+    /// other keys.
     @Test func legacyRemovalsHaveFewFalsePositives() {
         for tag in 0..<1_000 as Range<UInt32> {
             fixture.store.removeLegacyTag(tag &* 2_654_435_761, through: StoreFixture.stamp(100).clock)

@@ -104,7 +104,7 @@ private struct WheelRun {
                 if !isPaused { break }
                 if let number = expiries.keys.min() { if let problem = replace(number) { return problem } }
             }
-            for _ in 0..<2 {  // Collect twice, because a paused pass may have had an earlier target.
+            for _ in 0..<2 {  // Collect twice, because the first call may only finish a paused pass for an earlier time.
                 let (due, _) = collect(budget: .max)
                 if let problem = remove(due) { return problem }
             }

@@ -80,7 +80,7 @@ import PeerCacheTestTraits
         defer { try? FileManager.default.removeItem(at: file) }
         let reader = ConfigReader(provider: try await EnvironmentVariablesProvider(environmentFilePath: .init(file.path)))
         do {
-            // A version of swift-configuration that splits at CRLF is fine, too.
+            // Reading succeeds if this version of swift-configuration splits lines at CRLF. Otherwise, the error must mention CRLF.
             let found = try CachePeerConfiguration(reading: reader)
             #expect(found.memory == .megabytes(128) && found.security != nil)
         } catch { #expect(error.message.contains("CRLF") && !error.message.contains("0123456789abcdef"), "\(error)") }

@@ -51,7 +51,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Read-through also works in caches without a loader, such as those of nodes.
+    /// Read-through also works in caches without a loader, such as the caches of `peercache-node`.
     @Test func evictedValuesAreReadFromTheTier() async throws {
         let filler = String(repeating: "x", count: 2000)
         try await withPeers(1, memory: 2, hasLoader: false) { peers, caches in
@@ -82,8 +82,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If misses are rare, the cache's watermark is the first key that a full server evicts. Without it, no entry would be valid after a
-    /// restart.
+    /// If misses are rare, the cache's watermark is seldom read, so a full tier server evicts it first. Without the watermark, no entry in
+    /// the tier would be valid after a restart.
     @Test func evictedWatermarkIsRewritten() async throws {
         let watermark = TierNames(cluster: "test", cache: "c").watermarkKey
         try await withPeers(2, hasLoader: false) { peers, caches in
@@ -186,7 +186,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner may be a node, and nodes have no loaders.
+    /// The owner may be a `peercache-node` process, which has no loaders.
     @Test func callerWithALoaderLoadsOnATierMiss() async throws {
         source[1] = "loaded"
         for key in 0..<40 { source[key] = "loaded \(key)" }

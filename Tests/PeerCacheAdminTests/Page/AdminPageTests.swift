@@ -259,7 +259,7 @@ import PeerCacheTestTraits
         #expect((0.15...0.35).contains(top.first?.share ?? 0))
     }
 
-    /// There are so many samples here that only some of them are counted.
+    /// The test adds reads at such a high rate that `HotKeys` counts only some of them.
     @Test func hotKeysAreDetectedAtHighReadRates() {
         let keys = HotKeys()
         for round in 0..<150_000 {

@@ -66,7 +66,8 @@ import PeerCacheTestTraits
         #expect(roomy.findings.map(\.level) == [.good])
     }
 
-    /// One cache loads for reads that start on other peers, and the other has no loader. Neither may hide the other's misses in the total.
+    /// The first cache has a loader that runs for reads from other peers. The second cache has no loader. The total must account for the
+    /// misses of both caches.
     @Test func totalHitsAreTheSumOfPerCacheHits() {
         var loaded = CacheTotals(name: "loaded", isStrict: false, copies: 1), sessions = loaded
         (loaded.peer, loaded.loads, sessions.own, sessions.misses) = (100, 60, 50, 50)

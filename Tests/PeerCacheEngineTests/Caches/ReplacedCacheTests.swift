@@ -50,7 +50,8 @@ import PeerCacheTestTraits
     @Test func invalidationBeforeTheLinkIsKnownEmptiesTheNewCache() async throws {
         try await withTestCluster(2) { cluster in
             let old = oldCache(cluster)
-            // The link arrives late, as if the new instance had loaded a row before the old one was linked.
+            // Register the new cache without declaring that it replaces the old cache. The test adds that link later, as if the new
+            // instance had loaded a row before the old instance learned of the link.
             let new = cluster.peers[1].cache("prices-v2", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
             try await cluster.settle()
             try await new.set(1, 1)

@@ -88,7 +88,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Otherwise, the values for the cancelled reads would still be sent, ahead of values that other callers are waiting for.
+    /// If the requests were not cancelled, their values would still be sent and would delay the values that other callers are waiting for.
     @Test func cancellingStrictReadsCancelsTheirRequests() async throws {
         try await withReader { peer, cache, ids in
             let reading = (0..<3000).map { number in Task { try await cache.get(ids[number % ids.count]) } }

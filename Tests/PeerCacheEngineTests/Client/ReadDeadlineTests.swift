@@ -39,7 +39,8 @@ import PeerCacheTestTraits
         return hasWaited.withLock { $0 }
     }
 
-    /// The stall is too short for the connection to declare the owner unresponsive, so only the call's deadline can end the read.
+    /// The owner stalls, but too briefly for the connection to declare it unresponsive. Only the call's deadline can therefore end the
+    /// read.
     @Test(arguments: [false, true]) func readGivesUpOnAnUnresponsiveOwner(isRetry: Bool) async throws {
         try await eventually("the read gives up") {
             let refuses = Lock(isRetry)

@@ -13,7 +13,7 @@ import PeerCacheTestTraits
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
     }
 
-    /// After a network fault, a fresh connection can answer while replicated writes are still stuck on the one that it has replaced.
+    /// After a network fault, a new connection to a replica can work while replicated writes are still stuck on the old connection.
     @Test func replicaCopiesSlotAgainIfReplacedConnectionBreaks() async throws {
         try await withTestCluster(2, prepare: { _ = Self.rows($0) }) { cluster in
             let (owner, replica) = (cluster.peers[0].cluster, cluster.peers[1].cluster), rows = Self.rows(cluster.peers[1])

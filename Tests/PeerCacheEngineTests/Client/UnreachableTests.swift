@@ -18,7 +18,8 @@ import PeerCacheTestTraits
         do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
     }
 
-    /// The owner remains a member in this test, because a successor would know that the values are lost and report a miss.
+    /// The test keeps the unreachable owner in the cluster. If another peer took over, it would know that the values are lost and would
+    /// report a miss.
     @Test func unreachableOwnerIsNotAMissWithThrowsIfUnreachable() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
             func cache(_ name: String, throwing: Bool) -> Cache<Int, String> {
@@ -80,7 +81,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// On a busy machine, answering expired requests could use up the time that the current ones have left.
+    /// On a busy machine, answering expired requests could delay newer requests until they expire too.
     @Test func expiredTakeoverRequestsAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()

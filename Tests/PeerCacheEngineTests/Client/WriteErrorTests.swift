@@ -9,7 +9,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests that a failed write throws `.indeterminate` if the owner may have applied it, and another code if it cannot have.
+/// Tests that a failed write throws `.indeterminate` if the owner may have applied it, and a different code if it certainly was not
+/// applied.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct WriteErrorTests {
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
@@ -71,7 +72,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The keys are retried individually, and none of the retries reaches an owner.
+    /// After the batch gets no response, the caller retries each key individually. None of these retries reaches an owner.
     @Test func unansweredSetManyIsIndeterminate() async throws {
         try await withOwner(requestTimeout: .milliseconds(500)) { cluster, cache, owner, _ in
             // These values do not fit in one request.
@@ -96,7 +97,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The store measures time in ticks, so a value may expire slightly before its time to live has elapsed.
+    /// The store's clock has a coarse resolution, so a value may expire slightly before its time to live has elapsed.
     @Test func writeThatIsAboutToExpireIsAcknowledged() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)

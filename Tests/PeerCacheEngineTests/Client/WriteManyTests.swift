@@ -16,7 +16,7 @@ import PeerCacheTestTraits
             try await cluster.settle()
             let requests = cluster.peers[0].cluster.counters.value(.peerRequests)
             try await caches[0].setMany(Dictionary(uniqueKeysWithValues: Self.keys.map { ($0, "v\($0)") }))
-            // With replicas, local keys wait for replication. Without them, the batch needs only a few requests per owner.
+            // With replicas, the keys that this peer owns are replicated too. With one copy, the batch needs only a few requests per owner.
             if copies == 1 { #expect(cluster.peers[0].cluster.counters.value(.peerRequests) - requests < 20) }
             for cache in caches {
                 let found = try await cache.getMany(Self.keys)
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// As with `set`, the previous value is removed, because readers would otherwise take it for the current one.
+    /// As with `set`, a rejected write removes the key's previous value, because readers would otherwise treat that value as current.
     @Test func oversizedValueIsRejectedAndRemovesPreviousValue() async throws {
         try await withTestCluster(1, configure: { $0.memory = .megabytes(8) }) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: [UInt8].self)

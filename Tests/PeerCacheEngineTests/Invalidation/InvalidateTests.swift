@@ -80,7 +80,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// For a removal without a version, replicas only raise their eviction watermark. That counts as an acknowledgement.
+    /// For a removal without a source version, a replica raises its eviction watermark instead of storing a tombstone. The removal must
+    /// still count as acknowledged.
     @Test func invalidateIsAcknowledgedInVersionedCache() async throws {
         try await withTestCluster(3) { cluster in
             let codec = ValueCodec<[UInt8]>.json.versioned { _ in 1 }
@@ -98,7 +99,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If a key is invalidated again after a retry or a write has begun, the new invalidation stays pending when that operation ends.
+    /// A key is invalidated a second time while a retry or a write for that key is running. The second invalidation must stay pending when
+    /// the running operation ends.
     @Test func laterInvalidationStaysPending() async throws {
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), untyped = cache.untyped,

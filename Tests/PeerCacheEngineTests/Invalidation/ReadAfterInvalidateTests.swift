@@ -63,7 +63,7 @@ import PeerCacheTestTraits
             let cache = caches(cluster, source)[0]
             try await cluster.settle()
             let key = try #require(Self.keys.first { !cache.untyped.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) })
-            // This is the load of a read whose owner does not answer.
+            // Start a local load, as a read does when the key's owner does not respond.
             async let early = cache.untyped.loadLocally(cache.untyped.key(key.keyBytes))
             try await eventually("the local load runs") { source.loads == 1 }
             try await cluster.pause(cluster.peers[1])
@@ -91,7 +91,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The rounds of a removal share one deadline, and the members that answer get the removal within it.
+    /// All requests of a tag removal share one deadline. The responsive members must receive the removal before that deadline, even though
+    /// one member is paused.
     @Test func unresponsiveMemberDoesNotBlockRemovalAtOtherMembers() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }

@@ -72,7 +72,7 @@ import PeerCacheTestTraits
                 }
             }
             try await cluster.settle()
-            // One peer gets the results of loads, and the other one gets stored values.
+            // The first peer fills its near cache from new loads. The second peer reads the values that those loads have stored.
             for cache in caches.prefix(2) {
                 try await eventually("all keys are in the near cache") {
                     if readsMany { _ = try await cache.getMany(Self.keys) } else { for key in Self.keys { _ = try await cache.get(key) } }
@@ -107,10 +107,10 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The caller of a removal does not contact a member that it believes dead.
+    /// A peer that removes a tag skips the members that it believes are dead, so a partitioned member misses the removal.
     @Test func returningPeerLearnsTheRemovalsThatItMissed() async throws { try await returningPeer(laterRemovals: 0) }
 
-    /// Removals in another cache push the record out of the log.
+    /// While one peer is partitioned, a tag is removed. Many removals in another cache then push that removal out of the tag removal log.
     @Test func returningPeerDropsTaggedValuesIfTheRecordsAreGone() async throws { try await returningPeer(laterRemovals: 20_000) }
 
     private func returningPeer(laterRemovals: Int) async throws {
@@ -120,7 +120,7 @@ import PeerCacheTestTraits
             try await cluster.settle()
             for key in Self.keys { try await caches[0].set(key, "v", tags: key < 20 ? ["red"] : []) }
             try await cluster.divide([cluster.peers[2]])
-            // The peers record the member's absence on their next tick.
+            // Wait for the periodic timer on which the other peers record that the partitioned member is absent.
             try await ClusterClock.sleep(for: .milliseconds(500))
             try await caches[0].removeAll(tagged: "red")
             try await others[0].removeAll(taggedAnyOf: names("other", laterRemovals))

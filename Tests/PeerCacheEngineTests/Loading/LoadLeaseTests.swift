@@ -29,7 +29,8 @@ import PeerCacheTestTraits
     }
     private let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(300))
 
-    /// While the loader was running, another peer could have owned the key, written it and left.
+    /// The placement changes during a load. Another peer could have owned the key, written it and left in the meantime, so the loaded value
+    /// may be stale.
     @Test func loadThatOutlivesItsPlacementIsReturnedButNotStored() async throws {
         let keys = 0..<40
         let mayReturn = Lock(false), isOld = Lock(true), loads = Lock((old: 0, new: 0))
@@ -68,7 +69,8 @@ import PeerCacheTestTraits
         #expect(loads.withLock { $0.old } == keys.count && loads.withLock { $0.new } == keys.count)
     }
 
-    /// The key's owner has changed since the miss. The former owner has no loader, but must not report that the key has no value.
+    /// A key moves to a new owner between a miss and its load. The former owner has no loader, but it must redirect the read instead of
+    /// reporting a miss.
     @Test func loadAtFormerOwnerIsRedirected() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero)) }
@@ -86,7 +88,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A deploy or a popular page causes such a burst. No read is rejected, whichever peer owns the key.
+    /// A deploy or a popular page can cause many reads of uncached keys at once. No read may be rejected, whichever peer owns the key.
     @Test func burstOfColdReadsWaitsForItsLoads() async throws {
         let loads = Lock<[CheckedContinuation<Void, Never>]>([])
         try await withCluster(of: 2) { peers in

@@ -131,7 +131,8 @@ import PeerCacheTestTraits
 
     // MARK: Batch loaders that read their own cache
 
-    /// The parent of 123 is 12, and its value is "/1/12/123".
+    /// Returns the expected value for `id`, which lists its ancestors. For example, the parent of 123 is 12, and 123 has the value
+    /// "/1/12/123".
     private static func path(of id: Int) -> String { (id >= 10 ? path(of: id / 10) : "") + "/\(id)" }
 
     private func paths(
@@ -211,7 +212,7 @@ import PeerCacheTestTraits
         own.withLock { $0 = cache }
         let found = try await cache.getMany(1...100)
         #expect(found[100] == "/1/3/6/12/25/50/100")
-        // Without reuse, there are 480 loads of ancestors.
+        // If each key loaded all of its ancestors again, there would be 480 loads of ancestors.
         #expect(loads.withLock { $0 } <= 300)
         withExtendedLifetime(peer) {}
     }

@@ -21,11 +21,13 @@ private final class Number: Sendable {
     }
 }
 
-/// Tests near-cache invalidation. Entries live for an hour here, so only an owner's invalidations, or their loss, can remove them.
+/// Tests near-cache invalidation. Entries live for an hour here, so an entry disappears only if its owner invalidates it or the reader
+/// detects a lost invalidation.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct NearCoherenceTests {
     private static let options = CacheOptions(copies: 1, nearFor: .seconds(3600), nearSampling: 1)
 
-    /// Registers the cache on each peer and waits for the resulting slot transfers, because no near-cache entries are created until then.
+    /// Registers the cache on each peer and waits for the resulting slot transfers, because near-cache entries are only created once those
+    /// have finished.
     private func caches(
         _ peers: [CachePeer], loader: (@Sendable (Int) async throws -> String?)? = nil
     ) async throws -> [Cache<Int, String>] {

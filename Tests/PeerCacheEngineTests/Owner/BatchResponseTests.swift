@@ -115,7 +115,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each load waits until all loads are running.
+    /// The test's loader blocks until the loads of all keys have started, so the test fails if any loads run sequentially.
     @Test func allOwnersLoadConcurrently() async throws {
         let running = Lock(0), keys = 0..<60
         let loader: @Sendable (Int) async throws -> Int? = { key in

@@ -51,7 +51,7 @@ import PeerCacheTestTraits
         try await expectSessionsSurvive { peer, keys in
             try await Self.uploads(peer).setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, Self.page) }))
             _ = try await Self.sessions(peer).getMany(Self.sessionIDs)
-            // Each owner reports its reads ten times a second.
+            // Give the owners time to report the reads to their replicas, which they do ten times a second.
             try await ClusterClock.sleep(for: .milliseconds(100))
         }
     }

@@ -63,7 +63,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The first attempt of a `set` is stuck on a connection. The caller repeats it on another one, and then removes the key.
+    /// The first attempt of a `set` is stuck on a connection. The caller retries on another connection, and then removes the key. When the
+    /// first attempt finally arrives, the owner must reject it.
     @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
             let untyped = cache.untyped, first = Stamp(clock: untyped.cluster.clock.mint(above: 0), origin: 0), content = try value("v")

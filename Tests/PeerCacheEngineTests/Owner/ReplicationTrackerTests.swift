@@ -10,7 +10,8 @@ import PeerCacheTestTraits
 
 /// A caller keeps a write in its journal until the owner reports that every replica has it.
 @Suite(.parallel, .timeLimit(.minutes(2))) struct ReplicationTrackerTests {
-    /// A round of tracking begins while the write waits for its first replica.
+    /// The tracker starts a round of polling the replicas while a write is waiting for its first acknowledgement. The write must not count
+    /// as fully replicated before the second replica has responded.
     @Test func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
@@ -42,7 +43,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A replica can answer a later request although a copy was dropped, so its answer does not end the tracking.
+    /// A replica can respond to a poll even though an earlier replicated write to it was dropped. The owner must therefore keep its own
+    /// batch writes in the journal too.
     @Test func localBatchIsTrackedByTheJournal() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))

@@ -21,7 +21,8 @@ import PeerCacheTestTraits
             options: .init(copies: 1, nearFor: .seconds(600), throwsIfUnreachable: true))
     }
 
-    /// Passes `body` the old peer, a newcomer, and keys that the newcomer needs about a minute to reach in the background.
+    /// Runs `body` while a new peer slowly fetches slots from an old peer. `body` receives both peers, and keys that the background
+    /// transfer will not reach for about a minute.
     private func duringTakeover(_ body: (_ old: CachePeer, _ newcomer: CachePeer, _ keys: [Int]) async throws -> Void) async throws {
         try await withRunningPeer(testConfiguration { $0.memory = .megabytes(64) }) { old in
             for key in 0..<6_000 { try await Self.rows(old).set(key, Self.value, tags: ["all"]) }

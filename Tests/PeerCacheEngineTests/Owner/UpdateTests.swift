@@ -86,7 +86,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The expiry tick stays the same after 1,000 local and remote increments.
+    /// The stored expiry time stays the same after 1,000 local and remote increments.
     @Test func updatePreservesExpiry() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
@@ -168,8 +168,8 @@ import PeerCacheTestTraits
 
     // MARK: Errors
 
-    /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys. The owner answers the read of an update with
-    /// `look` and its write with `change`. If `change` is `nil`, it does not answer the write.
+    /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys. The owner answers an update's read with
+    /// `readStatus` and its write with `writeStatus`. If `writeStatus` is `nil`, the write gets no response.
     private func withOwner(
         readStatus: ResponseStatus = .absent, writeStatus: ResponseStatus? = nil,
         _ body: (Cache<Int, Int>, ScriptedPeer, PeerConnection) async throws -> Void

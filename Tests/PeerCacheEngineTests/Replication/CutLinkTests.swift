@@ -26,8 +26,8 @@ import PeerCacheTestTraits
             try await caches[0].set(key, "v")
             try await eventually("both replicas have the value") { caches.allSatisfy { $0.peek(key) == "v" } }
             let ids = peers.map(\.cluster.me) + [nonexistentPeer]
-            /// Publishes the test's placement on each peer that has another one. A slow peer can be suspected briefly, which changes the
-            /// member list.
+            /// Publishes the test's placement again on every peer that has replaced it. A peer replaces its placement when the member list
+            /// changes, for example because a slow peer was briefly suspected.
             let publishPlacement = {
                 for peer in peers where peer.cluster.table.routing.digest != placement.digest {
                     peer.cluster.directory.updateMembers(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
@@ -39,7 +39,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// At first the owner may be dead with no successor yet, so replicas serve reads to avoid misses. Later it is more likely to be alive.
+    /// Right after the connection is lost, the owner may be dead with no successor yet, so replicas serve reads to avoid misses. If no
+    /// successor appears, the owner is probably still alive, so the replicas stop.
     @Test func replicasServeReadsBrieflyAfterLosingOwner() async throws {
         try await withDisconnectedOwner { caches, key, publishPlacement in
             for cache in caches { try await cache.expect(key, "v") }

@@ -15,7 +15,7 @@ import PeerCacheTestTraits
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
     }
 
-    /// The majority confirms a crash long before the owner's lease for reads has ended.
+    /// The isolated owner refuses connections, so the majority declares it crashed long before its lease for reads has ended.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(isolated),
@@ -59,7 +59,7 @@ import PeerCacheTestTraits
                 for peer in cluster.peers[2...] { group.addTask { try await cluster.resume(peer) } }
                 try await group.waitForAll()
             }
-            // On a busy machine the whole lease may lapse, which ends the wait.
+            // On a busy machine the owner may lose its lease while the write waits for the renewal. The write is then allowed to fail.
             #expect(try await isWritten || owner.engine.replicator.lease.generation != generation)
         }
     }
@@ -80,7 +80,7 @@ import PeerCacheTestTraits
             async let removal: Void = rows.invalidate(keys[0])
             async let write: Void? = try? rows.set(keys[1], "new")
             async let batch: Void? = try? rows.setMany([keys[2]: "new"])
-            // On a busy machine the lease may end before a write, which then throws and promises nothing.
+            // On a busy machine the lease may end before a write. That write throws, so check only the acknowledged writes.
             let acknowledged = await zip(keys, [removal, write, batch]).filter { $1 != nil }.map(\.0)
 
             try await eventually("the majority has taken over", seconds: 90) {
@@ -94,7 +94,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The replica that confirms the write is in the same minority, so the majority takes over from the third copy.
+    /// The owner and the replica that acknowledges a write are both cut off. The majority takes over from the third replica, which lacks
+    /// the write.
     @Test func olderValuesAreRemovedIfOnlyAReplicaInTheMinorityConfirmed() async throws {
         @Sendable func caches(_ peer: CachePeer) -> [Cache<Int, String>] {
             [1, 2].map {
@@ -123,7 +124,7 @@ import PeerCacheTestTraits
             try await eventually("the connections are closed") {
                 majority.allSatisfy { owner.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
-            // On a busy machine the lease may end before a write, which then throws and promises nothing.
+            // On a busy machine the lease may end before a write. That write throws, so check only the acknowledged writes.
             var acknowledged: [Int] = []
             for (index, cache) in caches(owner).enumerated() where (try? await cache.set(keys[index], "new")) != nil {
                 acknowledged.append(index)
@@ -139,7 +140,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner could be in the same minority, and would then confirm the replay although the majority never sees the write.
+    /// A caller without a lease may be in a minority together with the owner. The owner would then acknowledge a replayed write that the
+    /// majority never sees.
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]

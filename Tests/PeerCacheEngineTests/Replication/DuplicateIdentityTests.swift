@@ -19,7 +19,8 @@ import PeerCacheTestTraits
     }
 
     /// Runs `body` while two peers with the same ID join the cluster of a third peer.
-    /// - Parameter meet: Whether the second peer knows the first one's address. Otherwise, it learns of the first from the third.
+    /// - Parameter dialsFirst: Whether the second peer is given the first peer's address. Otherwise, it learns that address from the third
+    ///   peer.
     private func withDuplicates(dialsFirst: Bool, _ body: (Duplicates) async throws -> Void) async throws {
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)

@@ -80,8 +80,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer can release a slot for a cache with few replicas and keep it for a cache with many. Its eviction watermarks must not reject
-    /// the first cache's entries when the slot returns.
+    /// A peer can release a slot for a cache with few replicas while it keeps the slot for a cache with many replicas. When the peer
+    /// regains the slot, the second cache's eviction watermarks must not reject the first cache's entries.
     @Test func watermarksOfOtherCachesDoNotRejectReturningEntries() async throws {
         let loads = Loads(), keys = 400
         try await withCluster(of: 3) { peers in
@@ -163,7 +163,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each peer may have owned all slots while it was alone. The second reports that it has no entries, so the first one's stay valid.
+    /// Each of the two peers may have owned all slots before they met. The second peer reports that it has no entries, so the first peer's
+    /// entries stay valid.
     @Test(arguments: [1, 2]) func joinOfSecondPeerCausesNoLoads(copies: Int) async throws {
         let loads = Loads()
         // The transfer is slow enough that most of the second peer's entries are still on the first when they are read.

@@ -46,7 +46,7 @@ import PeerCacheTestTraits
     private func writeAndExpire(_ keys: [Int], in cluster: TestCluster) async throws {
         try await Self.expiring(cluster.peers[0]).setMany(Self.entries(keys, 0))
         try await eventually("the values have expired") {
-            // A replica that receives its copy late starts the time to live again, so one step may not be enough.
+            // A replica restarts the time to live if it receives a value late, so the clock may have to advance more than once.
             cluster.clock.advance(by: .seconds(61))
             try await ClusterClock.sleep(for: .milliseconds(100))
             return cluster.peers.allSatisfy { $0.snapshot().caches["expiring"]?.entries == 0 }

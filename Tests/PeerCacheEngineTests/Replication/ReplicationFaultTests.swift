@@ -161,7 +161,7 @@ import PeerCacheTestTraits
                 try await eventually("the second peer serves") { second.cluster.lifecycle.hasJoined }
                 try await eventually("both peers are in the placement") { first.cluster.table.routing.placement.members.count == 2 }
                 try await ClusterClock.sleep(for: .milliseconds(200))
-                // On a busy machine the search may have reached its time limit.
+                // The first peer must still be waiting for discovery, unless the machine is so busy that discovery has timed out.
                 #expect(
                     !first.cluster.lifecycle.hasJoined
                         || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchMax)

@@ -44,10 +44,11 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let peer = peers[0]
             try await ScriptedPeer.join(peer, weight: 0) { _, connection in
-                // A placement change does wait for the voters.
+                // Wait for the placement before taking the voters' lock, because a placement change needs that lock.
                 try await eventually("the peer is placed") { peer.cluster.table.routing.reachableMembers.count == 1 }
                 let madeProgress = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
-                    // If each of these blocked a thread of the cooperative pool, none would be left for the report.
+                    // If each seal request blocked a thread of the cooperative pool, no thread would be left to answer the takeover
+                    // request.
                     for _ in 0..<200 { send(.seal, peer, over: connection) { _ in } }
                     send(.claim, peer, over: connection) { answer in
                         _ = (peer.readiness, peer.snapshot())
@@ -63,7 +64,7 @@ import PeerCacheTestTraits
         let peer = try CachePeer(configuration: testConfiguration())
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
         let isRefused = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
-            // The first request may have left the queue to wait for the lock.
+            // Send two more requests than the queue holds, because the first request may already have left the queue to wait for the lock.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
                 peer.voters.respond(Seal(placement: 0, slots: SlotSet()), scheme, until: .max) { if $0 == nil { done() } }
             }

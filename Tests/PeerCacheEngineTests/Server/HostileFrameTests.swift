@@ -135,12 +135,12 @@ struct Attack: Sendable {
 
     /// Waits until the fake members are declared dead and the peer serves normally again.
     func expectRecovery() async throws {
-        // `memberCount` leaves out the members that hold no slots, but a takeover waits for those too.
+        // Do not rely on `memberCount`. It omits members without slots, and a takeover waits for such members too.
         try await eventually("the fake members are gone", seconds: 360) {
             peer.snapshot().members.count { !["dead", "left"].contains($0.status) } == 1
         }
-        // The peer has lost its majority, so it waits for `isolationTimeout` before it serves again. A get must not be sent before
-        // that, because it joins as a member that never answers, and the takeover would wait for that member.
+        // The peer has lost its majority, so it serves again only after `isolationTimeout`. Wait for that before sending a get. The get's
+        // connection joins as a member that never responds, and the peer's takeover would wait for that member.
         try await eventually("the peer is ready", seconds: 120) { peer.readiness.isReady }
         try await eventually("a get is answered") { try await get() == .answered(.ok) }
         try await eventually("no load is running") { peer.snapshot().caches.values.allSatisfy { $0.loadsRunning == 0 } }

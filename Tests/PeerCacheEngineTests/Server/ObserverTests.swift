@@ -99,7 +99,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Any peer that the observer is connected to may stop. The observer learns of that and finds the remaining peers.
+    /// When a peer that the observer is connected to stops, the observer must notice and connect to the remaining peers.
     @Test func observerOutlivesThePeersItIsConnectedTo() async throws {
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)

@@ -16,7 +16,8 @@ import PeerCacheTestTraits
         #expect(directory.sharersToInvalidate(7, clock: 4, now: 60) == 0)
     }
 
-    /// A reader gets the new value between the write and its invalidation, so it must also be notified of the next write.
+    /// A reader fetches the new value after a write but before that write's invalidation is sent. The reader must stay registered, so that
+    /// it is notified of the next write.
     @Test func sharerOfNewValueStaysRegistered() {
         var directory = SharerDirectory(bytesMax: 4096)
         _ = directory.share(7, clock: 1, with: 0b01, until: 100, now: 0)

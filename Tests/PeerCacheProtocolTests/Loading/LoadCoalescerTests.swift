@@ -117,7 +117,8 @@ import PeerCacheTestTraits
         #expect(coalescer.count == 0)
     }
 
-    /// If the cache has no loader, the next caller starts a new load instead.
+    /// After the only caller that can load has left, the cache's loader continues the load. If the cache has no loader, the next caller
+    /// starts a new load.
     @Test(arguments: [true, false]) mutating func loaderTakesOverWhenAllLeaseholdersHaveLeft(hasLoader: Bool) {
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
@@ -136,7 +137,7 @@ import PeerCacheTestTraits
         #expect(coalescer.count == 0 && coalescer.lease(of: 1) == nil)
     }
 
-    /// This happens only once, after half of the load timeout.
+    /// The lease is lent to a second caller only once per load, after half of the load timeout.
     @Test(arguments: [true, false]) mutating func leaseIsAlsoLentToSecondCallerIfFirstIsSlow(isWaiting: Bool) {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7), late = Duration.milliseconds(2_500)

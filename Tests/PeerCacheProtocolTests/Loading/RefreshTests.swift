@@ -33,7 +33,7 @@ import PeerCacheTestTraits
         #expect(progress() == .none)
     }
 
-    /// This happens when all readers have been served the expired value.
+    /// A refresh has no waiters if all readers have already been served the expired value.
     @Test mutating func refreshContinuesWithoutWaiters() {
         handle(.miss(key, waiter: 1, lease: stamp(7), latestKnownStamp: stamp(1)))
         refresh(lease: 8)
@@ -79,7 +79,7 @@ import PeerCacheTestTraits
         #expect(progress() == .none, "a success resets the backoff")
     }
 
-    /// The pause does not apply to a miss, because there is no cached value to serve instead.
+    /// Refreshes pause after a failed load. A miss is loaded anyway, because there is no cached value to serve instead.
     @Test mutating func aMissIsLoadedDuringThePause() {
         refresh(lease: 7)
         handle(.finished(lease: stamp(7), hasFailed: true))

@@ -36,7 +36,8 @@ import PeerCacheTestTraits
         #expect(step(known: stamp(5)) { $0.successor } == .replicate(confirmations: 0, isRequired: false))
     }
 
-    /// A removal replayed from the caller's journal is stamped just below the write, because another replica may have that write.
+    /// A caller replays an acknowledged write from its journal as a removal of older entries. The removal is stamped just below the write,
+    /// so that a replica that has the write keeps it.
     @Test func removeOlderDropsOlderEntriesButKeepsAcknowledgedWrite() {
         var write = OwnerWrite(removingOlderThan: stamp(5))
         let removal = write.stamp(above: stamp(4), mint: { $0.successor }, isServing: { true })

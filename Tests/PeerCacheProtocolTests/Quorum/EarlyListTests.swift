@@ -2,8 +2,8 @@ import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
-/// Tests a voter list that its members adopt long before they vote in it. Other lists vote in between, and the members learn of those votes
-/// from a peer that joins them late.
+/// Tests a voter list whose members adopt it long before they vote in it. In the meantime, peers vote in other lists. The members learn of
+/// those votes only when another peer joins them.
 @Suite(.parallel) struct EarlyListTests {
     /// Three lists vote in this order: A, B and C; then Y, V and W; then Z, X and Y. The third list is adopted before any vote is cast.
     private struct Schedule {
@@ -46,7 +46,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// V and Z crash. Only X has the last write, and it would be skipped if its list were dated by when it was adopted.
+    /// V and Z crash, so only X has the last write. If voter lists were ordered by adoption time, X's list would look outdated and the new
+    /// voters would skip X.
     @Test func listIsDatedByItsVotesAndNotByItsAdoption() throws {
         var schedule = try Schedule()
         schedule.voteLate()
@@ -58,7 +59,7 @@ import PeerCacheTestTraits
         #expect(schedule.stage.violation == nil)
     }
 
-    /// Z and X crash, so only Y can report the list in which they voted.
+    /// Z and X crash. Y never voted in their list, but it is the only peer left that can report that list.
     @Test func nonVoterOfEarlyListStillReportsItAsLatest() throws {
         var schedule = try Schedule()
         schedule.voteLate()
@@ -69,8 +70,8 @@ import PeerCacheTestTraits
         #expect(!members.contains { schedule.stage.votes($0) }, "the last write is lost, so no member may vote")
     }
 
-    /// Y has moved to another placement by the time V arrives. Y responded before V voted, so it would report the list as older than that
-    /// vote.
+    /// Y responds to a seal before V votes, and moves to another placement before V joins. Y's response would make its voter list look
+    /// older than V's vote, so Y must be sealed again.
     @Test func peerThatRespondedBeforeLaterVoteIsSealedAgain() throws {
         var schedule = try Schedule()
         let (c, v, w, x, y, z) = (schedule.c, schedule.v, schedule.w, schedule.x, schedule.y, schedule.z)

@@ -5,8 +5,8 @@ import PeerCacheTestTraits
 
 /// Two peers vote together. The placement's digest then changes because a leaving member has left, and only one of them votes again.
 @Suite(.parallel) struct LaterVoteTests {
-    /// Closing the older lists, whose members are gone, requires the times of both placements' votes. If only the last vote had a time, the
-    /// slot would stay unavailable forever. Rolling restarts cause this situation.
+    /// A new voter can rule out older voter lists, whose members are gone, only if it knows when the votes in both placements were cast. If
+    /// a peer reported only the time of its last vote, the slot would stay unavailable forever. Rolling restarts cause this situation.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))

@@ -7,7 +7,7 @@ import WireSamples
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct SlotsSinceTests {
-    /// If there are too many distinct times, none is rounded down, and the latest ones stay exact.
+    /// If there are too many distinct times, the earliest times are rounded up and the latest times stay exact.
     @Test(arguments: Seeds.chosen(1...20)) func earlyTimesAreRoundedUp(seed: UInt64) {
         var random = SeededRandom(seed: seed), times: [SlotsSince] = []
         let slots = (0..<100).compactMap(Slot.init(index:)).shuffled(using: &random)
@@ -19,8 +19,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// P discarded the slot and later voted on it. Rounding up the first time must not make P count as having discarded that list's data.
-    /// Only B's response then counts, which is not enough.
+    /// Peer P discards a slot and later votes on it again. The time of the discard is rounded up to after that vote. P must still not count
+    /// as having discarded the later list's data, so only B's response counts, which is too few for a quorum.
     @Test func roundedUpTimeDoesNotCountAsDiscardingSlot() throws {
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
         let (me, p, b) = (ids[0], ids[1], ids[2])

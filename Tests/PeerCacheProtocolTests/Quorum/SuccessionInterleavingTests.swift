@@ -66,7 +66,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Three of five former voters leave their list, but only the other two have the last completed write.
+    /// Three of five voters move to a new voter list. They are a majority, but only the other two voters have the last completed write.
     @Test func majorityOfFormerVotersIsNotEnoughIfMinorityCanWrite() throws {
         try expectViolation(of: .sealQuorumIsMajority) { mutant in
             let scheme = try #require(QuorumScheme(copies: 5, readFrom: 4, ackedBy: 2))
@@ -84,7 +84,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// B skips a placement in which other peers have voted, and only C can report that placement's list.
+    /// Other peers vote in a placement that B never sees. Only C can tell B about that placement's voter list.
     @Test func sealedVoterReportsListOfPeerThatSealedIt() throws {
         try expectViolation(of: .openListsKept) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
@@ -135,7 +135,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// D goes directly from an old list to one in which it never votes, so it lacks the writes made in between.
+    /// D misses a placement and the write made in it, and then joins a voter list in which it never votes. D must not claim to have the
+    /// writes of the earlier lists.
     @Test func nonVoterDoesNotVouchForEarlierLists() throws {
         let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[0], order[1], order[2], order[3], order[4], order[5])
@@ -177,7 +178,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// A and B remain voters in a smaller list, whose successors need to seal fewer peers.
+    /// The voter list shrinks from five peers to three, including A and B. A later list seals fewer peers, so A and B must first fetch all
+    /// writes of the five-peer list.
     @Test func smallerListInheritsAllWritesOfLargerList() throws {
         let scheme = try #require(QuorumScheme(copies: 5, readFrom: 3, ackedBy: 3))
         let (a, b, c, d, e, f) = (0, 1, 2, 3, 4, 5)
@@ -199,7 +201,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// P is the only voter of a smaller list, and has every earlier write. It must still report that it voted in the larger list.
+    /// P becomes the only voter of a smaller list, and has every earlier write. P must still report that it voted in the previous, larger
+    /// list.
     @Test func peerWithAllDataStillReportsListsInWhichItVoted() throws {
         let scheme = try #require(QuorumScheme(copies: 5, readFrom: 3, ackedBy: 3))
         let order = try ScriptedQuorum.order(of: 10)
@@ -285,7 +288,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// A voter discards the slot once the second list is voting, and is partitioned while a third list takes over from the second.
+    /// The slot moves through three voter lists. A voter of the first list discards the slot once the second list is voting, and is
+    /// partitioned while the third list takes over.
     @Test func slotStaysAvailableWhenPeerReportsDepartedSuccessors() throws {
         let order = try ScriptedQuorum.order(of: 9)
         let (one, two, three) = (Array(order[3...5]), Array(order[0...2]), Array(order[6...8]))
@@ -322,7 +326,8 @@ import PeerCacheTestTraits
             let order = try ScriptedQuorum.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
             var stage = try stage(6, mutant, voters: [a, b, c])
-            // In the second placement, A and B only learn that all voters are voting, so they have no old list left to report.
+            // Apply the placement twice. The second time, A and B learn only that all new voters are voting, so they have no old list left
+            // to report.
             for _ in 0..<2 {
                 stage.table([a, b, d, e, f])
                 for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
@@ -358,7 +363,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The first list's voters still have their old data. The second list's voters have discarded the slot, and must report the third list.
+    /// The slot has moved through three voter lists. The first list's voters still have their old data. The second list's voters have
+    /// discarded the slot, so they must report the third list.
     @Test func peerThatDiscardedSlotReportsItsSuccessors() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 9)

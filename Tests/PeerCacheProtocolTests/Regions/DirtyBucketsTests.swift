@@ -18,7 +18,8 @@ import PeerCacheTestTraits
         #expect(set.count == 6 && BucketSet.all.count == BucketIndex.count && BucketSet().isEmpty)
     }
 
-    /// The other region's databases may have received the writes just as late as its caches.
+    /// If an invalidation reaches the other region late, that region's database may have received the write late too. A reload could then
+    /// cache the old row, so the invalidation is sent again.
     @Test func delayedInvalidationIsRepeated() {
         var dirty = DirtyBuckets()
         #expect(dirty.take(at: 0) == nil && dirty.oldest == nil)

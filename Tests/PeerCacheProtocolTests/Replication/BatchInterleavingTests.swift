@@ -59,7 +59,7 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key) == nil && source.storedInfo(key) != nil)
     }
 
-    /// The old watermarks would otherwise reject the transferred entries.
+    /// If a regained slot kept its old eviction watermarks, they would reject the transferred entries.
     @Test func regainedSlotStartsWithoutWatermarks() throws {
         target.apply(key, StoreFixture.stamp(9))
         #expect(target.drop(key))

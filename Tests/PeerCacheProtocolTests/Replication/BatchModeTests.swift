@@ -118,8 +118,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key) == nil)
     }
 
-    /// The source has dropped a newer value, for example because it expired. Keeping the tombstone would admit writes between the two
-    /// stamps.
+    /// The target has a tombstone with stamp 5, and the source has dropped a value with stamp 20, for example because it expired. If the
+    /// target kept the tombstone, it would accept writes with stamps between 5 and 20.
     @Test func replacementDiscardsTombstoneBelowSourcesWatermark() throws {
         target.applyTombstone(key, stamp(5))
         source.apply(key, stamp(20))

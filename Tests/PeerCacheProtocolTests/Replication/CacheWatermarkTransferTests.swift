@@ -51,7 +51,8 @@ import PeerCacheTestTraits
         #expect(result.refused == 0)
     }
 
-    /// The earlier watermark comes from other caches, so it cannot cover any entry of the cache that the source is fetching.
+    /// The source store raises its watermark, and then starts fetching the cache `few`. That watermark comes from other caches, so it must
+    /// not remove entries of `few` at the target.
     @Test func earlierWatermarkDoesNotApplyToCacheThatSourceIsFetching() throws {
         raiseWatermark(source, to: 100)
         source.store.beginTransfer(source.slot, [few])
@@ -61,7 +62,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
     }
 
-    /// The source is fetching two caches. A drop applies only to its own cache, even if the older value reaches the target later.
+    /// The source store drops an entry of `few` while it is fetching both caches. The target must reject older entries of `few`, even if
+    /// they arrive later, but keep the entries of `many`.
     @Test(arguments: [true, false]) func dropWhileSourceIsFetchingRejectsOlderEntriesOfThatCache(hasOldEntry: Bool) throws {
         source.store.beginTransfer(source.slot, [few, many])
         target.store.beginTransfer(target.slot, [few, many])

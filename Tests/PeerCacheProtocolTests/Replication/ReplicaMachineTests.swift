@@ -158,7 +158,8 @@ import PeerCacheTestTraits
         #expect(cluster.pages.contains { $0.to == 0 && $0.modes[slot]?.isReplacement == true })
     }
 
-    /// The successor has not missed anything that it acknowledged, so its copy must remain the base.
+    /// Peer 1 takes over while peer 0 is unresponsive, and then peer 0 returns. Peer 1 has every write that it acknowledged, so its entries
+    /// must not be marked stale.
     @Test(arguments: [false, true]) func returningOwnerDoesNotMarkItsSuccessorStale(hasLapsed: Bool) throws {
         var cluster = try settled(2, copies: [2])
         let slot = try #require(cluster.slots(ownedBy: 0).first)
@@ -169,7 +170,7 @@ import PeerCacheTestTraits
         if hasLapsed {
             cluster.handle(.authority(.lapsed), at: 0)
         } else {
-            // The owner has declared the other peer dead too, and keeps serving until that peer has reported.
+            // Peer 0 has also declared peer 1 dead, and keeps serving until it receives peer 1's report.
             try cluster.setPlacement([0])
         }
         try cluster.setPlacement([0, 1])

@@ -45,8 +45,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The first change times out on its own. The other two then run as one batch, in which the second times out while the third still has
-    /// time left.
+    /// Three changes wait for a locked key. The first times out alone. The other two then run as one batch, in which the second change
+    /// times out while the third still has time left.
     @Test func queuedChangeIsRetriedAfterEarlierChangeTimesOut() async throws {
         try await eventually("the last change succeeds", seconds: 60) {
             var isApplied = false

@@ -59,7 +59,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each case disables one of the two timeouts. The locks' lease is longer than the time that the test waits for the join.
+    /// A join waits for a stalled transaction until an idle timeout or a total timeout ends the wait. Each case disables one of them. The
+    /// transaction's locks last longer than the test waits for the join.
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
         try await withPorts(3, configure: useLongTimeout) { peers, ports in
             for peer in peers {

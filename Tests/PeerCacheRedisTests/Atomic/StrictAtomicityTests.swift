@@ -16,7 +16,8 @@ import PeerCacheTestTraits
             try await withClients(3, of: ports) { index, client in
                 guard index == 0 else {
                     defer { writers.withLock { $0 -= 1 } }
-                    // If the read does not return the written value, a transaction must have read that value before overwriting it.
+                    // Each `GET` must return the value that was just set, unless a concurrent transaction has read that value and
+                    // overwritten it.
                     for round in 0..<40 {
                         try await client.expect("SET a\(index) \(round)", .ok)
                         let value = try await client.execute("GET a\(index)")

@@ -234,7 +234,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// When the first command finishes, all other commands in flight have already finished, and more are buffered than may run at once.
+    /// The first command is slow, so it finishes after all other commands in flight. The server must then resume the buffered commands, of
+    /// which there are more than may run at once.
     @Test(.timeLimit(.minutes(1))) func pipelineResumesAfterSlowCommand() async throws {
         try await withMemoryPort { client in
             try await client.send("GET slow\r\n" + String(repeating: "GET k\r\n", count: 1000))

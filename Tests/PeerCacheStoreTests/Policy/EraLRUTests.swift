@@ -3,7 +3,8 @@ import Testing
 @testable import PeerCacheStore
 import PeerCacheTestTraits
 
-/// Tests the LRU policy, both when every hit moves an entry and when an entry moves only once per era.
+/// Tests the LRU policy in both modes. In exact mode, every hit moves an entry to the front. Otherwise, an entry moves at most once per
+/// era, which is a period measured in inserts.
 @Suite(.parallel) struct EraLRUTests {
     /// Requests each letter from a cache with room for `capacity` entries. The returned log has an uppercase letter for a hit, a lowercase
     /// letter for a miss, and `-x` for an eviction.
@@ -37,7 +38,8 @@ import PeerCacheTestTraits
         #expect(replay("abab", capacity: 2, exact: true) == "abAB")
     }
 
-    /// With fewer than 32 entries, every insert begins a new era. So the first hit on an entry after an insert always moves it.
+    /// A hit moves an entry at most once per period (era). With fewer than 32 entries, every insert begins a new era, so the first hit
+    /// after an insert always moves the entry.
     @Test func smallCacheMovesEntryOnFirstHitAfterInsert() {
         #expect(replay("abcadaebf", capacity: 3, exact: false) == "abcA-bdA-ce-db-af")
     }
@@ -45,13 +47,13 @@ import PeerCacheTestTraits
     @Test func hitMovesEntryOncePerEra() {
         let cache = TestPolicy(.lru)
         let handles = (0..<73).map { cache.insert(key: $0) }
-        // An era lasts four inserts here. Hits do not move the entries of the current era.
+        // A new period (era) begins every four inserts here. A hit does not move an entry that is already marked with the current era.
         let current = handles.filter { cache.entries.era($0) == cache.era }
         #expect(!current.isEmpty && current.count <= 4)
         let order = cache.entries.handles(cache.policy.lru)
         for handle in current { cache.hit(handle) }
         #expect(cache.entries.handles(cache.policy.lru) == order)
-        // An entry from an earlier era moves to the front, but only once.
+        // An entry that was last moved in an earlier period moves to the front, but only on its first hit.
         cache.hit(handles[0])
         #expect(cache.policy.lru.front == handles[0] && cache.entries.era(handles[0]) == cache.era)
         cache.hit(handles[1])

@@ -56,7 +56,7 @@ import PeerCacheTestTraits
         let (cache, handles) = full(500, uses: 3)
         for number in 0..<50 { _ = replace(1000 + number, in: cache) }
         #expect(handles.count { cache.isResident($0) } >= 500 - 40)
-        // Explicit writes of equally new keys enter the main queue, where their flag is cleared.
+        // Explicit writes enter the main queue even though their keys are new. Their `admitted` flag is cleared there.
         let writes = (0..<200).map { replace(2000 + $0, explicit: true, in: cache).handle }
         #expect(writes.allSatisfy { cache.isResident($0) })
         #expect(cache.entries.queue(writes[0]) == 2 && cache.entries.state(writes[0]) & PolicyState.admitted == 0)
@@ -139,7 +139,8 @@ import PeerCacheTestTraits
         #expect(climber.share == 0.01)
     }
 
-    /// Entries that a growing window displaces from the main queue are compared again before they are evicted.
+    /// When the admission window grows, it takes entries from the main queue. These entries must go through the frequency comparison again
+    /// before they can be evicted.
     @Test func growingWindowTakesEntriesFromMainQueue() {
         let (cache, handles) = full(1000, uses: 0)
         let start = cache.policy.tinyLFU.climber.share

@@ -114,8 +114,8 @@ import PeerCacheTestTraits
         try await eventually("the hung load is cancelled") { peer.engine.loaders.count == 0 }
     }
 
-    /// Registering a value on a running peer starts its first load, whose task then races this one. If the stamp were minted before the
-    /// task starts, it could never be later than the clock reading after the registration.
+    /// Registering a value starts its first load in a separate task, and the test reads the clock right afterwards. If that task mints the
+    /// stamp, the stamp is sometimes later than the test's reading. If the registration minted it, the stamp would always be earlier.
     @Test func theStampIsMintedWhenTheLoaderStarts() async throws {
         let peer = try CachePeer.alone()
         var round = 0

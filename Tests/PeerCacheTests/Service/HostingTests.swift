@@ -76,7 +76,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The nodes that join and leave here register no caches.
+    /// The peers that join and leave in this test register no caches.
     @Test func valuesMoveAmongPeersThatHaveNotRegisteredTheCache() async throws {
         try await withCluster(of: 1) { peers in
             let first = cache(peers[0], .init(copies: 1, nearFor: .zero))

@@ -11,7 +11,8 @@ import PeerCacheTestTraits
 
 /// Stopping a peer ends all operations that are waiting on it.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct StopTests {
-    /// A stopped peer no longer enforces deadlines, so it must fail the waiters of a loader that ignores cancellation as it stops.
+    /// A stopped peer no longer enforces deadlines. If a loader ignores cancellation, the peer must therefore fail the waiting reads when
+    /// it stops.
     @Test func stopFailsWaitersOfALoaderThatIgnoresCancellation() async throws {
         let stuck = Lock<CheckedContinuation<Void, Never>?>(nil)
         let peer = try CachePeer(configuration: testConfiguration())

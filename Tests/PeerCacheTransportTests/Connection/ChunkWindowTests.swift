@@ -195,7 +195,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Reads and acknowledges `count` chunks, and returns the result of `fact` for each.
+    /// Reads and acknowledges `count` chunks, and returns the result of `summarize` for each.
     private func readChunks<Summary: Sendable>(
         _ count: Int, of peer: RawPeer, _ summarize: @escaping @Sendable (_ id: UInt64, _ isResponse: Bool) -> Summary
     ) async throws -> [Summary] {

@@ -11,8 +11,8 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct HostilePeerTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF0, low: UInt64(number)) }
 
-    /// Writing the handshake answer fails while the data sent before the reset is still being read. Such a connection must not remain
-    /// registered as established.
+    /// Each client sends its handshake and immediately resets the connection. Writing the answer then fails while the transport is still
+    /// reading the client's data. Such a connection must not remain registered as established.
     @Test func resetDuringHandshakeLeavesNoConnection() async throws {
         try await TransportBench.run { bench in
             let introductions = try (1...300).map { try bench.introduction(of: id($0)) }, port = bench.port
@@ -51,8 +51,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// When many callers request values at once, those that do not fit get `overloaded`. Responses without a value are still sent, and the
-    /// connection stays open.
+    /// When many callers request values at once, a response that does not fit in the send queue is replaced with `overloaded`. Responses
+    /// without a value are still sent, and the connection stays open.
     @Test func responsesBeyondQueueLimitBecomeOverloaded() async throws {
         try await TransportBench.run(limits: { $0.outboundBytesMax = 100_000 }) { bench in
             let (peer, _) = try await bench.peer(id(1)), box = UncheckedBox(peer), value = [UInt8](repeating: 3, count: 10_000)

@@ -88,7 +88,8 @@ import PeerCacheTestTraits
                 connection.reserve(for: Self.megabyte, request: id, isRetainedByQueue: false) { started.append(id) }
             }
             #expect(started.all == [1, 2])
-            // The peer cancels the third request. Once its next request has been handled, so has the cancellation.
+            // The peer cancels the third request and then sends another request. Once that request has been handled, the cancellation has
+            // been handled too.
             var frames = OutboundFrames()
             frames.append(cancel: 3)
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))

@@ -57,7 +57,8 @@ import PeerCacheTestTraits
         #expect(clock.mint(above: 0, until: now + 60_000) != nil)
     }
 
-    /// The peer that is behind closes the connection too, but until then it would be a member and would be assigned slots.
+    /// A peer whose clock is too far behind would close the connection itself. The transport must reject it first, because the peer would
+    /// otherwise briefly become a member and be assigned slots.
     @Test func helloTooFarBehindIsRejected() async throws {
         try await run { bench in
             let behind = try bench.introduction(of: Self.id, hlc: (ClusterClock.wallMilliseconds - Self.aheadMilliseconds) << 16)
@@ -67,7 +68,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The clocks agreed when the peers connected, so one host must have been suspended. The next handshake determines which.
+    /// The clocks agreed when the peers connected, so one host must have been suspended since then. The next handshake determines which
+    /// clock is wrong.
     @Test func frameTooFarAheadClosesConnection() async throws {
         try await run { bench in
             let ahead = (ClusterClock.wallMilliseconds + Self.aheadMilliseconds) << 16

@@ -9,7 +9,8 @@ import WireSamples
 import PeerCacheTestTraits
 
 @Suite(.realTime, .timeLimit(.minutes(1))) struct TransportStopTests {
-    /// This must hold even if the membership's event loop is busy, because a connection that closes before `left` looks like a crash.
+    /// A stopping peer must announce that it has left before it closes its connections, even if the membership's event loop is busy.
+    /// Otherwise, the other peers would see a crash.
     @Test func stopAnnouncesLeftBeforeClosingConnections() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 4), id = PeerID(high: 0xF0, low: 1)
         let bench = try await TransportBench {
