@@ -8,7 +8,7 @@ final class QuorumCall: Sendable {
         /// The key has no value. The stamp is the highest that any voter reported.
         case miss(latestKnownStamp: Stamp)
         case stored(Stamp)
-        /// Too many voters could not keep the value, and a retry under this placement would not help.
+        /// Too many voters dropped the value instead of storing it, and a retry under this placement would not help.
         case dropped(Stamp)
         /// Too few voters responded, or the placement changed. The stamp is that of the write, if one was minted.
         case noQuorum(Stamp?)
@@ -292,7 +292,7 @@ final class QuorumCall: Sendable {
                 }
                 state.work = .read(read)
             case .write(var write, let content):
-                // A value that the voter dropped is not an acknowledgement. A dropped removal is, because it still takes effect.
+                // A voter that dropped a value has not acknowledged the write. A dropped removal still takes effect, so it does count.
                 switch status {
                 case .ok, .superseded: write.acked(voter)
                 case .forgotten: if content.isRemoval { write.acked(voter) } else { write.recordUnstorable(voter) }

@@ -157,7 +157,7 @@ struct StrictCache: Consistency, KeyHolder {
         var stamp = lease.stamp
         do {
             for _ in 0..<5 {
-                // The read announces the lease, because every frame carries this peer's clock, which is at or above the lease.
+                // This read also announces the lease to the voters, because every frame carries this peer's clock, which is past the lease.
                 guard let (outcome, placement) = try await readByQuorum(key, answersMin: scheme.leaseQuorum) else { break }
                 switch outcome {
                 case .hit(let found) where found.stamp > lease.replaced: return .value(LoadedValue(found))

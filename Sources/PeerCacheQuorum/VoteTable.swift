@@ -9,8 +9,8 @@ package final class VoteTable: Votes {
 
     init(_ scheme: QuorumScheme) { self.scheme = scheme }
 
-    /// Whether this peer votes on a slot under a placement. Check it both before and after casting a vote, because a peer that sealed
-    /// this one in between would not learn of the vote.
+    /// Whether this peer votes on a slot under a placement. Check this both before and after casting a vote. If another peer seals this
+    /// peer between the two checks, the sealing peer may never learn of the vote.
     package func contains(_ slot: Slot, placement: UInt64) -> Bool {
         digest.load(ordering: .sequentiallyConsistent) == placement && slots[slot] == 1
     }
@@ -30,7 +30,7 @@ package final class VoteTable: Votes {
     /// Loads a key for a reader that has found nothing at the voters, or sends a value that was too large for a transfer batch.
     package func serve(_ request: CacheRequest) {
         let cache = request.cache, reply = request.reply, routing = cache.cluster.routing
-        /// Rejects the request and returns `false`, unless this peer owns the key and either it or the caller has a loader.
+        /// Returns `true` if this peer owns the key and a loader exists here or at the caller. Otherwise rejects the request.
         func mayLoad(callerCanLoad: Bool, known: Stamp) -> Bool {
             if !routing.isOwned(request.hash) {
                 reply.send(.notOwner(placement: routing.digest))

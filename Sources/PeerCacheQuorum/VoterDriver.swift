@@ -41,7 +41,7 @@ package final class VoterDriver: Plugin {
     private let queuedSeals = Atomic(0)
     private let isTickScheduled = Atomic(false)
 
-    /// The effects of a new placement, which are held back until it has been published.
+    /// The effects of a new placement. They are held back until the placement has been published.
     private let placementEffects = Lock<[(QuorumScheme, [VoterMachine.Effect])]>([])
     private let schemeAdded = ChangeSignal()
     package let cluster: Cluster
@@ -158,7 +158,7 @@ package final class VoterDriver: Plugin {
             }
             return (state.voters[position].machine.answer(seal), false)
         }
-        // A peer votes even without caches of this scheme, because it holds their watermarks. It answers the seal's next retry.
+        // Add a machine for an unknown scheme, because this peer must vote with its watermarks. The sender will retry the seal.
         if isNew { cluster.tasks.start { self.requestPlacement() } }
         return response
     }
@@ -189,7 +189,7 @@ package final class VoterDriver: Plugin {
         state.voters[position].machine.handle(input, now: cluster.clock.now(), into: &effects)
         if case .placement = input { publish(SlotSet(), &state.voters[position]) }
         if !effects.isEmpty {
-            // Both kinds of cache share the store's slots, so changes to those are serialized by the replicator's lock.
+            // Strict and primary-backup caches share the store's slots, so the replicator's lock serializes all changes to slots.
             replicator.state.withLock { apply(effects, &state.voters[position], &$0) }
         }
         summarize(state)

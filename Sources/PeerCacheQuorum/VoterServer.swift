@@ -65,7 +65,7 @@ package struct VoterServer: Plugin {
     private func read(_ message: IncomingMessage, _ value: Request.WantedValue, _ ballot: Ballot) {
         guard ballot.isVoting else { return ballot.reply.send(abstention(under: ballot.placement)) }
         guard let cache = ballot.cache else {
-            // Vote as if every entry had been evicted.
+            // The cache is not registered here, so vote with the bucket's watermark, as if every entry had been evicted.
             return cast(
                 .vote(.init(latestKnownStamp: voters.replicator.store.watermark(of: BucketIndex(hash: ballot.hash)), hasEntry: false)),
                 ballot)
@@ -80,7 +80,7 @@ package struct VoterServer: Plugin {
             cluster.counters.add(.clockSkew)
             return ballot.reply.reject(.clockSkew)
         }
-        // A newer entry is stored even if that does not count as a vote.
+        // Store the write even if this peer is not voting. In that case the response is an abstention.
         let wasVoting = ballot.isVoting
         var result = WriteResult.discarded
         if let cache = ballot.cache {

@@ -10,7 +10,7 @@ package final class RegionLink: Sendable {
     private let makeObserver: @Sendable () throws -> any RegionObserver
     private struct State {
         var observer: (any RegionObserver)?
-        /// The keys to invalidate. If they overflow during a long outage, their caches are cleared in the other region instead.
+        /// The keys to invalidate. If the outbox overflows during a long outage, whole caches are cleared in the other region instead.
         var outbox: Outbox
         var remote: RemoteRegion? { observer.map { RemoteRegion(cluster: $0.cluster) } }
         /// The buckets to invalidate, for writes whose individual keys are not known.
@@ -46,7 +46,7 @@ package final class RegionLink: Sendable {
             return isDown != wasDown
         }
 
-        /// Returns how far the other region's databases may lag. After an outage, they may need as long again to catch up.
+        /// Returns how far the other region's databases may lag. After an outage, catching up may take as long as the outage lasted.
         func backlog(at now: Int64) -> Int64 {
             let length = min(lastOutage.length, DirtyBuckets.maxRepeatDelay)
             return now < lastOutage.ended + length ? length : 0
@@ -54,10 +54,10 @@ package final class RegionLink: Sendable {
     }
     private let state: Lock<State>
     private let tasks = Lock(TaskOwner(countMax: RegionLink.maxBatchesInFlight))
-    /// The tasks that send values after their invalidations. Values above the task limit are not sent.
+    /// The tasks that send values after their invalidations. A value is skipped if the task limit has been reached.
     private let valueTasks = Lock(TaskOwner(countMax: RegionLink.maxValueTasks))
     private static let maxValueTasks = 16_384
-    /// The limit on attempts to send a value. After its keys move, the other region may report unsent writes for 30 seconds.
+    /// The limit on attempts to send a value. After a slot changes owners, the other region may report conflicts for up to 30 seconds.
     private static let maxValueAttempts = 40
     /// The maximum number of batches in flight, and of keys in those batches.
     private static let maxBatchesInFlight = 1024, maxKeysInFlight = 4096

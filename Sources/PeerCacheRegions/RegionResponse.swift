@@ -28,7 +28,7 @@ enum RegionResponse: Hashable, Sendable {
     }
 
     /// Decides whether to send the value. If both regions wrote the key, both must drop it and reload it from the database. The value is
-    /// therefore sent only if it has survived all earlier invalidations from the other region.
+    /// therefore sent only if the other region reports no competing write, and has not invalidated the value here.
     /// - Parameter hasValue: Whether this region still has the value, checked after the response arrived.
     func next(hasValue: Bool) -> Step {
         switch self {

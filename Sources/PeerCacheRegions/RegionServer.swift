@@ -30,7 +30,7 @@ package struct RegionServer: Plugin {
     }
 
     /// Removes a key that was written in another region, unless the local value is identical. A missing key also gets a tombstone, so that
-    /// running loads cannot store old data. If the cache replicates values, a follow-up request sends the value or asks whether it may.
+    /// running loads cannot store old data. If `seen` is set, this is a follow-up request that stores the value or checks for a conflict.
     private func invalidate(_ request: CacheRequest, keeping valueDigest: UInt64, seen: Stamp) {
         let cache = request.cache, key = request.key, reply = request.reply
         guard crossesRegions(cache) else { return reply.send(.ok) }
@@ -64,7 +64,7 @@ package struct RegionServer: Plugin {
         cache.options.sendsValuesToRegions && regions?.hasUnsentWrite(of: cache, key) == true
     }
 
-    /// - Parameter wasWritten: Whether a local write of the key may have been unsent before the request was applied.
+    /// - Parameter wasWritten: Whether, when the request arrived, this region may have had a write of the key that it had not sent yet.
     private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
         guard cache.options.sendsValuesToRegions else { return reply.send(.ok) }
         reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))

@@ -4,8 +4,8 @@
 
 package import PeerCacheEngine
 
-/// The plug-in that sends invalidations to other regions (`Regions.md`). It covers the writes that this peer handled as an owner, and those
-/// that it replicated for owners that died before sending them.
+/// The plug-in that sends invalidations to other regions (`Regions.md`). It covers the writes that this peer handled as an owner. If an
+/// owner dies before sending its invalidations, the plug-in also covers the writes that this peer received as that owner's replica.
 package final class Regions: Plugin, WriteObserver {
     package let links: [RegionLink]
     private let recent = Lock(RecentReplicatedWrites())
@@ -40,7 +40,7 @@ package final class Regions: Plugin, WriteObserver {
         return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.hasUnsentWrite(of: ownedKey, hash: key.hash) }
     }
 
-    /// An update of the stored value, such as a counter's, stays in its region unless values are sent to the others.
+    /// Whether to report a write to other regions. A value computed by an update is reported only if the cache sends values to them.
     package func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool {
         crossesRegions(cache) && !write.isFromRegion
             && (write.versionedValue?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
@@ -60,8 +60,8 @@ package final class Regions: Plugin, WriteObserver {
         }
     }
 
-    /// Invalidates the recently replicated buckets of dead owners, which may not have sent their last writes. Every replica does this,
-    /// because the new owner may have just joined and lack those writes, and because a peer can die after handing off its slots.
+    /// Invalidates the buckets that a dead owner recently wrote, because it may have died before notifying the other regions. Every replica
+    /// does this, because a new owner that has just joined lacks those writes, and because a peer can die after handing off its slots.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
         let pending = recent.withLock { recent in
             for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }

@@ -9,7 +9,7 @@ package protocol RegionObserver: Sendable {
 /// Returns a digest that tells values apart without sending them. It is never zero.
 func digest(of found: FoundValue) -> UInt64 { max(1, found.bytes.withUnsafeReadableBytes { publicHash($0) }) }
 
-/// Sends requests to another region, through an observer's cluster. The caches are this region's, because keys hash alike in all regions.
+/// Sends requests to another region through an observer of its cluster. Keys hash alike everywhere, so the local caches can be used.
 struct RemoteRegion: Sendable {
     let cluster: Cluster
 

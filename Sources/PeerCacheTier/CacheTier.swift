@@ -1,10 +1,10 @@
 package import PeerCacheEngine
 
-/// One cache's part of the tier. The engine reads through it, and reports its writes to it.
+/// Connects one cache to the tier. The engine calls it to look up misses and to report writes.
 package final class CacheTier: BackingStore {
     package let tier: Tier
     package let names: TierNames
-    /// When this peer registered the cache. It sees every later `removeAll`, and has written no entries before this time.
+    /// When this peer registered the cache. This peer sees every later `removeAll`, and wrote no entries before this time.
     package let registeredAt: Stamp
 
     package init(_ tier: Tier, cache: String) {

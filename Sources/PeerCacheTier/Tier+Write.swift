@@ -52,8 +52,8 @@ extension Tier {
                     state.watermarks[cache.index] = nil
                     return true
                 }
-                // Entries of another dataset are invalid anyway. If there is no watermark at all, the store may have evicted one that
-                // recorded a `removeAll` from before this peer registered the cache. Only entries written since then are trusted.
+                // Entries of another dataset are invalid anyway. If no watermark is stored, the store may have evicted the watermark of an
+                // earlier `removeAll`. The new watermark then trusts only entries written since this peer registered the cache.
                 let watermark =
                     known
                     ?? TierWatermark(stamp: record?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since), datasetID: name)
@@ -71,7 +71,7 @@ extension Tier {
     /// Starts sending the outbox, unless the store is down or a send is already running.
     package func flush() {
         let shouldStart = state.withLock { state in
-            // Wait for missing watermarks, because an entry written before its watermark would end up below it.
+            // Wait until every cache has a watermark, because a watermark created later would invalidate the entries written now.
             guard state.link.isUp, !state.isFlushing, !state.isCreatingWatermarks, !state.outbox.isEmpty else { return false }
             state.isFlushing = true
             return true
@@ -132,8 +132,8 @@ extension Tier {
         return await write(entries)
     }
 
-    /// Builds the record for a changed key from its local value. If there is none, the record is a tombstone just below the change, because
-    /// the store may already have the new value. Tagged values also become tombstones, because only the peers know which tags were removed.
+    /// Builds the record for a changed key. A key with no local value gets a tombstone stamped just below the change, because the store may
+    /// already have the new value. Tagged values also become tombstones, because only the peers know which tags were removed.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierNames, state: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
         guard let found = cache.storedValue(change.hashedKey), found.tags.isEmpty else {
@@ -158,8 +158,8 @@ extension Tier {
         return await overwriteFutureStamps(refused)
     }
 
-    /// Handles writes that the store rejected because it has a higher stamp. Usually another owner wrote first. If that stamp is in the
-    /// future, the cluster has restarted with an earlier clock, so the write is repeated above it.
+    /// Handles writes that the store rejected because it has a higher stamp, usually from another owner. A stored stamp in the future means
+    /// that the cluster has restarted with an earlier clock. In that case the write is repeated with a stamp above the stored one.
     private func overwriteFutureStamps(_ refused: [TierWrite]) async -> Bool {
         let keys = refused.map(\.key)
         guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }

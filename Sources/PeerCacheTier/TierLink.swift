@@ -53,7 +53,7 @@ struct TierLink: Sendable {
         phase = .down(retryAt: now + backoff / 2 + Int64(Double(backoff / 2) * jitter))
     }
 
-    /// Returns the start of the last outage if it is ongoing or ended within a minute. Other peers may still have unsent changes from it.
+    /// Returns the start of the last outage if it is ongoing or ended in the last minute, since other peers may still have unsent changes.
     func outage(at now: Int64) -> Int64? {
         guard let outage = lastOutage, outage.ended.map({ now - $0 < 60_000_000_000 }) ?? true else { return nil }
         return outage.began

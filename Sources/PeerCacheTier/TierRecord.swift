@@ -1,7 +1,7 @@
 package import PeerCacheEngine
 
-/// The format of a record in the tier (`Tier.md, "Storage format"`). It starts with a version byte and the stamp, where a tombstone ends.
-/// Other records continue with the expiry, the kind, the type fingerprint, the dataset hash and the payload. Integers are big-endian.
+/// The format of a record in the tier (`Tier.md, "Storage format"`). A tombstone consists of a version byte and the stamp. Other records
+/// continue with the expiry, the kind, the type fingerprint, the dataset hash and the payload. Integers are big-endian.
 package struct TierRecord: Sendable, Hashable {
     package enum Content: Sendable, Hashable {
         case removal

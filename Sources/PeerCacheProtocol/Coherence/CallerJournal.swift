@@ -33,8 +33,8 @@ package struct CallerJournal: Sendable {
     /// Whether a cache's writes must be journaled. A replica that has not acknowledged a write may become the owner with an older value.
     package static func isNeeded(ackedBy: Int, copies: Int) -> Bool { ackedBy < copies }
 
-    /// Whether an owner's acknowledgement ends the replay of an entry. If the caller is a member without a lease, that owner may be on the
-    /// same side of a partition, so the entry must also be replayed to its successor.
+    /// Whether an entry's replay is complete once an owner acknowledges it. A member without a lease may be cut off from the majority
+    /// together with that owner, so such a member must also replay the entry to the owner's successor.
     package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool { isObserver || holdsLease }
 
     /// Returns the owners that have entries, in ID order and wrapping around. The order starts after `last`, or at the lowest ID.
@@ -59,8 +59,8 @@ package struct CallerJournal: Sendable {
         for entry in entries where entry.stamp.clock > clock { _ = record(entry, at: owner) }
     }
 
-    /// Removes and returns the entries to replay, which are those of departed owners. If this peer's lease has lapsed, it returns all
-    /// entries, because their owners may be on the same side of a partition while the majority continues without their last writes.
+    /// Removes and returns the entries to replay. Normally these are the entries of departed owners. If this peer's lease has lapsed, all
+    /// entries are returned, because a partition may have kept their owners' last writes from reaching the majority.
     package mutating func takeEntriesToReplay(holdsLease: Bool, generation: UInt64, isPresent: (PeerID) -> Bool) -> [Entry] {
         let hasLapsed = !holdsLease || generation != leaseGeneration
         leaseGeneration = generation

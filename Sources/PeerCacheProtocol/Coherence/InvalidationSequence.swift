@@ -1,6 +1,6 @@
 /// Lets the near cache detect lost invalidations from one owner. An owner numbers the invalidations that it sends to each peer.
 package struct InvalidationSequence: Sendable {
-    /// The highest number seen so far. It is `nil` until the owner has shared a value, because no invalidation can be missed before that.
+    /// The highest number seen so far, or `nil` until the owner first sends a value for the near cache. Earlier gaps are harmless.
     private var last: UInt64?
 
     package init() {}

@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// Decides when a removal that every member must acknowledge is complete (`Protocol.md, "Tags"`).
 ///
-/// A member acknowledges only under the caller's placement, because a peer that the caller does not know yet may have taken over some of
-/// its slots. This is a pure state machine that both the library and the simulator drive.
+/// A member acknowledges only if it has the caller's placement. Otherwise a peer that is unknown to the caller may have taken over some of
+/// that member's slots. This is a pure state machine that both the library and the simulator drive.
 package struct RemovalRounds: Sendable {
     package enum Step: Sendable {
         case done
@@ -43,7 +43,7 @@ package struct RemovalRounds: Sendable {
     package mutating func end(placement digest: UInt64, mint: () -> Stamp) -> Step {
         guard placement == digest, !members.contains(where: isWaiting) else { return .retry }
         if hasAllClocks { return .done }
-        // A member that did not report its clock may have written above the stamp. Its acknowledgement has now advanced our clock.
+        // A member that did not report its clock may have newer writes. Its acknowledgement advanced our clock, so a new stamp covers them.
         (stamp, hasAllClocks, placement) = (mint(), true, nil)
         return .restamped
     }

@@ -7,7 +7,7 @@ package struct ReplicationProgress: Sendable {
     package private(set) var replicatedThrough: UInt64 = 0
     /// The clock reading at which the running round began, or `nil` if no round is running.
     private var round: UInt64?
-    /// The number of unfinished writes, and the slots sent to each replica. New writes use index `bufferIndex`, and the round uses the other.
+    /// Two buffers that count unfinished writes and the slots sent to each replica. New writes use `bufferIndex`; the round uses the other.
     private var writers = [0, 0]
     private var sent: [[PeerID: SlotSet]] = [[:], [:]]
     private var bufferIndex = 0
@@ -33,7 +33,7 @@ package struct ReplicationProgress: Sendable {
     /// Records that the write has been sent, so that it reaches the replicas before any later message.
     package mutating func endWrite(_ bufferIndex: Int) { writers[bufferIndex] -= 1 }
 
-    /// Begins a round, unless one is running or there is nothing to confirm. Pass a newly minted `clock`, so later writes are above it.
+    /// Begins a round, unless one is running or there is nothing to confirm. Mint `clock` just before, so later writes get higher stamps.
     package mutating func beginRound(clock: UInt64) {
         guard round == nil, writers[bufferIndex] > 0 || !sent[bufferIndex].isEmpty || didLastRoundFail else { return }
         round = clock
@@ -59,8 +59,8 @@ package struct ReplicationProgress: Sendable {
         guard !isAnswered || connectionCount > 1, let slots = sent[1 - bufferIndex][replica] else { return nil }
         isRoundIncomplete = true
         guard isAnswered else { return slots }
-        // The response does not cover writes that are stuck on a replaced connection. Keep tracking them until that connection has either
-        // delivered them or failed.
+        // Some writes may be stuck on an older connection to the replica, and the response does not confirm them. Keep tracking their slots
+        // until the older connection has delivered the writes or failed.
         sent[bufferIndex][replica, default: SlotSet()].formUnion(slots)
         return nil
     }

@@ -52,7 +52,7 @@ package struct EverywhereMachine: Sendable {
         case has(Stamp)
         /// The instance has the same value, but sees different members.
         case disagrees
-        /// The instance either returned a newer value, which has been taken, or has no value.
+        /// The instance has no value, or it returned a newer value that this instance has already accepted.
         case noNewerValue
         /// The instance has not registered a value with this name, so it has no readers.
         case notRegistered
@@ -78,7 +78,7 @@ package struct EverywhereMachine: Sendable {
         let number: UInt64
         /// The start time, in monotonic nanoseconds.
         let start: Int64
-        /// Whether the load started because the value was due, so that no reload waits for it.
+        /// Whether this is a scheduled refresh. A reload does not wait for a refresh to finish.
         let isRefresh: Bool
         /// For a local load, the stamp of the incomplete value that it replaces.
         let replaces: Stamp?
@@ -106,18 +106,18 @@ package struct EverywhereMachine: Sendable {
     /// The initial retry delay. It doubles with each failure, because each attempt may transfer a large value.
     static let retryNanoseconds: Int64 = 100_000_000
     static let retryDoublingsMax = 6
-    /// A reload backs off less, because its caller should not wait for seconds after the other instance has become reachable again.
+    /// Limits the backoff while a reload is waiting, so that its caller does not wait for seconds after a member becomes reachable again.
     static let reloadRetryDoublingsMax = 2
     /// How long an instance without a value asks the others for one before it runs the loader.
     static let searchNanoseconds: Int64 = 3_000_000_000
     /// The timeout for a load.
     package static let loadNanoseconds: Int64 = 60_000_000_000
     static let loadPauseNanoseconds: Int64 = 2_000_000_000
-    /// Reloads that arrive while another reload's loader runs share the next load, but wait for it only this long.
+    /// The longest time that a reload waits for an earlier reload's loader. All reloads that arrive meanwhile share the next load.
     static let reloadDelayNanoseconds: Int64 = 1_000_000_000
     /// Bounds the loads that pile up while the data source hangs.
     static let runningMax = 8
-    /// How long each instance waits for the one ranked before it to load. The loader may be failing only on that instance.
+    /// How long each instance waits for its predecessor in the ranking before it loads. The loader may be failing on only one instance.
     static let leaderFallbackNanoseconds: Int64 = 10_000_000_000
 
     private let seed: UInt64
@@ -126,7 +126,7 @@ package struct EverywhereMachine: Sendable {
     package private(set) var latestStamp = Stamp.zero
     /// The stamp of the value that readers see. It differs from ``latestStamp`` only while versions with different fields run together.
     package private(set) var visibleStamp = Stamp.zero
-    /// The latest value of `latestStamp` for which readers see a complete value that is at least as new.
+    /// The highest `latestStamp` so far for which readers have seen a complete value that is at least as new.
     private var complete = Stamp.zero
     private var members: Members?
     /// The electable members in hash order. `ranked` omits the excluded ones.
@@ -157,7 +157,7 @@ package struct EverywhereMachine: Sendable {
         var updated: [PeerID: MemberState] = [:]
         for id in new.others {
             updated[id] = others[id] ?? MemberState()
-            // A member may have fallen behind when a peer died or returned, and a deploy can add instances that know the value.
+            // Poll now. A member may have fallen behind when a peer died or returned, and a deploy can add members that have the value.
             updated[id]?.pollAt = .min
             updated[id]?.readmit()
         }
@@ -176,8 +176,8 @@ package struct EverywhereMachine: Sendable {
     /// The first participating member in hash order. Instances may briefly disagree about it, which only costs an extra load.
     package var leader: PeerID? { ranked.first }
 
-    /// The membership digest to send with a comparison. A matching digest acknowledges this instance's stamp, so the digest is inverted
-    /// until readers see that value.
+    /// The membership digest to send with a comparison. The receiver treats a matching digest as an acknowledgement of this instance's
+    /// stamp, so the digest is inverted until local readers see the value with that stamp.
     package var digest: UInt64 { members.map { complete < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
 
     // MARK: Steps
@@ -215,7 +215,7 @@ package struct EverywhereMachine: Sendable {
         return effects
     }
 
-    /// The load to start now. Reloads and local loads do not wait for a running refresh, because that may hang.
+    /// Returns the load to start now, if any. Reloads and local loads start even while a refresh is running, because the refresh may hang.
     private func nextLoad(_ now: Instant) -> Load? {
         let time = now.nanoseconds
         guard loads.count < Self.runningMax, loads.allSatisfy({ $0.isRefresh || time &- $0.start >= Self.reloadDelayNanoseconds }) else {
@@ -240,7 +240,7 @@ package struct EverywhereMachine: Sendable {
         now >= searchEnds ?? .max || members?.others.allSatisfy { others[$0]?.knownStamp != nil || others[$0]?.isExcluded == true } == true
     }
 
-    /// Accepts a value, unless it is not newer than the current one, in which case this returns `false`.
+    /// Accepts a value and returns `true` if it is newer than the current value. Otherwise returns `false`.
     ///
     /// Show the value to readers if ``visibleStamp`` equals its stamp afterwards.
     /// - Parameter isComplete: Whether the value was loaded with the same fields as this instance's type has.
@@ -258,8 +258,8 @@ package struct EverywhereMachine: Sendable {
         return true
     }
 
-    /// Clears all stamps when the clock moves backwards, because they would beat newly loaded values for a long time. Readers keep their
-    /// value until the next comparison.
+    /// Clears all stamps when the clock moves backwards, because the old stamps would beat those of newly loaded values for a long time.
+    /// Readers keep their value until the next comparison.
     package mutating func reset() {
         (latestStamp, lastLoadedStamp, searchEnds, others, members) = (.zero, .zero, nil, [:], nil)
         // Running loads have stamps from the old clock, so they count as failed.
@@ -351,8 +351,8 @@ package struct EverywhereMachine: Sendable {
 
     /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).
     ///
-    /// This includes instances that joined during the load. A peer that gave one of them an older value knew it as a member, so that peer's
-    /// membership digest matches ours only once we know the new instance too.
+    /// This includes instances that joined during the load. If member A gave new instance B an older value, then A's membership digest
+    /// includes B. A's digest therefore matches ours only after we have learned of B too.
     package func isEverywhere(_ number: UInt64) -> Bool {
         lastSuccessfulLoad >= number && complete >= lastLoadedStamp
             && others.values.allSatisfy { $0.isExcluded || $0.knownStamp.map { $0 >= lastLoadedStamp } ?? false }
@@ -360,7 +360,7 @@ package struct EverywhereMachine: Sendable {
 
     package var hasIncompatible: Bool { others.values.contains(where: \.isIncompatible) }
 
-    /// Whether a value from another instance has replaced the last one loaded here. Because of clock skew, that value may have been loaded
-    /// earlier. The next load here will win.
+    /// Whether a value from another instance has replaced the last value loaded here. Clock skew can let a value win although it was loaded
+    /// earlier. The next load on this instance gets a higher stamp.
     package var isSuperseded: Bool { latestStamp != lastLoadedStamp }
 }

@@ -4,7 +4,7 @@ package import PeerCacheCore
 package struct LoadKey: Hashable, Sendable {
     package var cache: UInt16
     package var bytes: [UInt8]
-    /// The placement's digest. Loads are not shared across a placement change, because their results are then not stored.
+    /// The placement's digest. A load that spans a placement change is not stored, so later callers must not join it.
     package var placement: UInt64
     /// The key's hash, computed with its cache's secret.
     package var hash: UInt64
@@ -21,21 +21,21 @@ package typealias WaiterID = UInt64
 
 /// Coalesces misses, so that each key has one load with any number of waiters. The loading peer carries out the returned effects.
 ///
-/// A caller joins a running load only if it began after the key last changed. Otherwise a new load starts, and the old one continues for
-/// its existing waiters. The old result cannot be stored, because its lease is below the key's latest known stamp.
+/// A caller joins a running load only if the load began after the key last changed. Otherwise a new load starts, and the old load continues
+/// for its waiters. The old result cannot be stored, because its lease is below the key's latest known stamp.
 ///
-/// Waiters that have their own loader are preferred for querying the data source. The lease is granted to one of them at a time, and passes
-/// to the next if that waiter leaves. After half of the load timeout, it is also granted to a second waiter.
+/// Waiters that have their own loader are preferred for querying the data source. One such waiter holds the lease at a time, and the lease
+/// passes to the next if the holder leaves. After half of the load timeout, a second waiter is granted the lease too.
 package struct LoadCoalescer: Sendable {
     package enum Input: Sendable {
-        /// A read missed. `lease` is a new stamp that is used if a load starts, and `guard` is the key's latest known stamp. If `continuesWithoutWaiters` is
-        /// true, the load continues without waiters. `canLoad` is true if the waiter has its own loader.
+        /// A read missed. `lease` is a new stamp that is used if a load starts. If `continuesWithoutWaiters` is true, the load keeps
+        /// running after all waiters have left. `canLoad` is true if the waiter has its own loader.
         case miss(
             LoadKey, waiter: WaiterID, lease: Stamp, latestKnownStamp: Stamp, continuesWithoutWaiters: Bool = false, canLoad: Bool = false)
-        /// A cached value should be reloaded in the background. If a joinable load is running, it is kept alive without waiters instead.
-        /// The input is ignored for a while after a refresh of the key has failed.
+        /// A cached value should be reloaded in the background. If a joinable load is already running, that load is marked to continue
+        /// without waiters instead. The input is ignored for a while after a refresh of the key has failed.
         case refresh(LoadKey, lease: Stamp, latestKnownStamp: Stamp)
-        /// The load found no cached value and must query the data source. If `hasLoader` is true, a loader does that if no waiter can.
+        /// The load found no cached value and must query the data source. `hasLoader` says whether this peer can do so if no waiter can.
         case needsDataSource(lease: Stamp, hasLoader: Bool)
         /// The leaseholder has delivered its result. If `waiter` is given, it waits for the load to finish.
         case delivered(by: WaiterID, waiter: WaiterID?)
@@ -179,7 +179,7 @@ package struct LoadCoalescer: Sendable {
         case .finished(let lease, let hasFailed, let isDiscarded):
             // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
             guard let load = remove(lease) else { return }
-            // A refresh that stored nothing counts as a failure, because the next read would otherwise start it again.
+            // A refresh that stored nothing counts as a failure, so that the key backs off. Otherwise every read would refresh it again.
             if !hasFailed, !(isDiscarded && load.waiters.isEmpty) {
                 pauses.succeeded(load.key.hash)
             } else if load.continuesWithoutWaiters {
@@ -277,7 +277,7 @@ package struct LoadBackoff: Sendable {
 
     /// The length of the first pause. Each further failure doubles it, up to ``longest``.
     package static let first = Duration.seconds(1), longest = Duration.seconds(30)
-    /// The length of a generation. A failure is kept for one to two generations, which outlasts the longest pause, so backoff can grow.
+    /// How often the generations of pauses rotate. A failure is kept longer than the longest pause, so that the backoff can keep growing.
     private static let generationLength = Duration.seconds(60)
     /// The maximum number of keys per generation.
     package static let countMax = 32_768

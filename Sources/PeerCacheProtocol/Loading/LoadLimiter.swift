@@ -5,7 +5,7 @@ package struct LoadLimiter: Sendable {
     /// enough that no load reaches its `loadTimeout` while waiting for a connection.
     package static let maxConcurrency = 64
 
-    /// Returns the limit for a loader that takes `batch` keys per call. A batch loader gets a whole request, in one or a few calls.
+    /// Returns the limit for a loader that takes `batch` keys per call. A batch loader may receive all keys of a request at once.
     package static func concurrency(batch: Int) -> Int { batch > 1 ? WireLimits.keysMax : maxConcurrency }
 
     private let count: Int

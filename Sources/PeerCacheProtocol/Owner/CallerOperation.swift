@@ -8,7 +8,7 @@ package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
         /// - Parameters:
         ///   - loads: Whether the caller can load the value itself.
-        ///   - waitsForOwner: Whether the read throws if no peer answers. It then waits for a successor as long as a write does.
+        ///   - waitsForOwner: Whether the read throws if no peer answers. Such a read waits for a new owner for as long as a write would.
         case read(loads: Bool, waitsForOwner: Bool = false)
         /// A write is sent again if its outcome is unknown.
         case write
@@ -40,7 +40,7 @@ package struct CallerOperation: Sendable {
         case tooLate
         /// Another write changed the key between an update's read and its write.
         case conflict
-        /// No replica has the key. `isReached` is true if there was a connection to the owner recently.
+        /// No replica has the key. `isReached` is true if this peer was recently connected to the owner.
         case missedAtReplicas(isReached: Bool)
         /// A wait has ended. `wasSignalled` is false if it timed out.
         case waited(wasSignalled: Bool)
@@ -56,8 +56,8 @@ package struct CallerOperation: Sendable {
     }
 
     private static let millisecond: Int64 = 1_000_000
-    /// A takeover needs a few round trips, so a very short `requestTimeout` would fail every call that arrives during one. This is also how
-    /// long a read waits for a takeover before it runs its own loader.
+    /// The lower bound on an operation's timeout. A takeover needs a few round trips, so a very short `requestTimeout` would fail every
+    /// call during a takeover. This is also how long a read waits for a takeover before it runs its own loader.
     package static let minimumTimeout = 1_000 * millisecond
     /// Most clusters replace a killed owner in this time.
     private static let typicalFailover = 300 * millisecond
@@ -108,7 +108,7 @@ package struct CallerOperation: Sendable {
             if case .read = kind {
                 if failure == .timedOut || hasRetried || !hasTime { return .readReplicas(of: target) }
                 hasRetried = true
-                // There may be a new connection already.
+                // Retry the read once, because a new connection to the owner may already exist.
                 return wait(for: target, 0, now, otherwise: .readReplicas(of: target))
             }
             if mayHaveWritten { unansweredWrites += 1 }
@@ -117,7 +117,7 @@ package struct CallerOperation: Sendable {
         case .missedAtReplicas(let isReached):
             guard isReached, !hasWaited, hasTime else { return .load }
             hasWaited = true
-            // The owner has just joined and is about to connect, or has just crashed and is about to be replaced.
+            // Wait for an owner. Either it has just joined and will connect soon, or it has just crashed and will be replaced soon.
             let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
             if lastFailure != .timedOut { return wait(for: target, waitsForSuccessor ? .max : Self.typicalFailover, now) }
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)

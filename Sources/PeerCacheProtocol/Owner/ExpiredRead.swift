@@ -4,7 +4,7 @@ package import PeerCacheCore
 package enum ExpiredRead: Hashable, Sendable {
     /// Respond with the expired value.
     case serveStale
-    /// Wait for the load, and respond with the expired value if it fails or exceeds this timeout. `nil` means no timeout.
+    /// Wait for the load, and respond with the expired value if the load fails or exceeds this timeout. `nil` means no timeout.
     case wait(Duration?)
 
     /// - Parameters:

@@ -7,8 +7,8 @@ package struct OwnerWrite: Sendable {
     package enum Step: Hashable, Sendable {
         /// This peer does not serve the slot. Nothing was written, and the caller retries.
         case refuse
-        /// The write is stored. Send it to the replicas, and respond when this many of them have acknowledged it. If they do not and
-        /// `isRequired` is true, the outcome is indeterminate.
+        /// The write is stored. Send it to the replicas, and respond once `confirmations` of them have acknowledged it. If too few
+        /// acknowledge and `isRequired` is true, the outcome is indeterminate.
         case replicate(confirmations: Int, isRequired: Bool)
         /// The stored entry is newer, or has a higher source version.
         case superseded
@@ -33,7 +33,7 @@ package struct OwnerWrite: Sendable {
         (self.ackedBy, self.isCallerLocal, self.expectedStamp, written) = (ackedBy, isCallerLocal, expectedStamp, nil)
     }
 
-    /// Creates a removal of the entries that are older than a write which a crashed owner had acknowledged.
+    /// Creates a removal of any entry older than `written`, which is the stamp of a write that an owner acknowledged before crashing.
     package init(removingOlderThan written: Stamp) { (ackedBy, isCallerLocal, expectedStamp, self.written) = (1, false, nil, written) }
 
     /// Returns the write's stamp, or `nil` if it must not be stored. Call this under the same store lock that stores the write.
@@ -43,7 +43,7 @@ package struct OwnerWrite: Sendable {
     package mutating func stamp(above known: Stamp, mint: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
         var stamp: Stamp?
         if let written {
-            // A replica may have the write, so the removal is stamped just below it.
+            // Stamp the removal just below the crashed owner's write, so that the write survives if a replica has it.
             if known < written.predecessor { stamp = written.predecessor } else { rejection = .superseded }
         } else if let expectedStamp, expectedStamp != known {
             rejection = .conflict
@@ -56,8 +56,8 @@ package struct OwnerWrite: Sendable {
         return nil
     }
 
-    /// Whether a write may be acknowledged after waiting for its replicas. If the lease has lapsed since the write was stored, it may have
-    /// reached them only after a successor had taken over without it.
+    /// Whether a write may be acknowledged after waiting for its replicas. If the lease has lapsed since the write was stored, a successor
+    /// may have taken the slot over before the write reached the replicas.
     package static func mayAcknowledge(storedIn generation: UInt64, current: UInt64, holdsLease: Bool) -> Bool {
         holdsLease && generation == current
     }

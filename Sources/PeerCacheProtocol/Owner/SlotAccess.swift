@@ -4,8 +4,8 @@ package struct SlotAccess: Sendable {
     package enum Admission: Sendable {
         case admitted
         case refused
-        /// The slot is being taken over. A read may get its value from the ``ReplicaMachine/takeoverSource(of:)``. Otherwise the request
-        /// is refused, and the driver asks the machine to fetch the slot next.
+        /// The slot is being taken over. A read may get its value from the member that ``ReplicaMachine/takeoverSource(of:)`` returns.
+        /// Otherwise the request is refused, and the driver asks the machine to fetch the slot next.
         case takingOver
     }
 

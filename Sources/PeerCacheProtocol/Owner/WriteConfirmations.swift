@@ -6,7 +6,7 @@ package struct WriteConfirmations: Sendable {
     package enum Response: Sendable {
         /// The replica has the write or a newer one.
         case confirmed
-        /// The replica does not have the write, but it has no older entry either.
+        /// The replica has neither the write nor an older entry for the key.
         case unconfirmed
         /// The replica may still have an older entry, so its copy of the slot is stale.
         case missed

@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// The caller's state machine for one read of a strict cache. Voters are identified by their position in the slot's list.
 ///
-/// The read completes when it has the newest reported value, R voters know of nothing newer, and W voters know of nothing older. It first
-/// writes the value back to lagging voters, so that no later read returns an older value.
+/// The read completes when it has the newest reported value, R voters confirm that it is the newest, and W voters are at least that up to
+/// date. To reach W, the read writes the value back to lagging voters, so that no later read returns an older value.
 package struct QuorumRead: Sendable {
     package enum Step: Hashable, Sendable {
         /// Query these voters. The first few are queried concurrently.
@@ -14,7 +14,7 @@ package struct QuorumRead: Sendable {
         case write(Stamp, to: [Int])
         case wait
         case hit(Stamp, valueFrom: Int)
-        /// The key has no value. `guard` is the highest stamp that was reported.
+        /// The key has no value. `latestKnownStamp` is the highest stamp that any voter reported.
         case miss(latestKnownStamp: Stamp)
         /// Too few voters responded, so the result is unknown.
         case noQuorum
@@ -41,10 +41,10 @@ package struct QuorumRead: Sendable {
             version != other.version ? version < other.version : latestKnownStamp < other.latestKnownStamp
         }
 
-        /// Whether this voter cannot have dropped an entry that is newer than `newest`.
+        /// Whether this voter confirms `newest`. A voter with no entry and a higher watermark may have dropped a newer entry.
         func isNotNewer(than newest: Response) -> Bool { hasEntry || latestKnownStamp <= newest.latestKnownStamp }
 
-        /// Whether this voter neither has nor would accept an entry older than `newest`. A watermark cannot reject older source versions.
+        /// Whether this voter's entry or watermark is at least as new as `newest`. A watermark counts only if there is no source version.
         func isNotOlder(than newest: Response) -> Bool {
             hasEntry ? !isOlder(than: newest) : newest.version == 0 && latestKnownStamp >= newest.latestKnownStamp
         }
@@ -120,7 +120,7 @@ package struct QuorumRead: Sendable {
             return queryMore(max(scheme.votersMin, responsesMin) - responses.count, otherwise: .noQuorum)
         }
         let stamp = newest.latestKnownStamp
-        // A voter with a higher watermark may have dropped a newer value, so it cannot confirm this one.
+        // A voter whose watermark is above `newest` may have dropped a newer value, so it does not count toward the read quorum.
         guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
             let wanted = responses.count >= scheme.votersMin ? voters.count : scheme.votersMin - responses.count
             return queryMore(wanted, otherwise: missed(responses.count, highest))

@@ -46,18 +46,18 @@ package struct VoterList: Hashable, Sendable {
 
     /// The voters' IDs, in ascending order.
     package let voters: [PeerID]
-    /// The clock reading at which the reporter adopted the placement, or zero if it never did. A peer that has discarded the slot since
-    /// then cannot vouch for the list.
+    /// The clock reading at which the reporter adopted the placement, or zero if it never did. If the reporter discarded the slot after
+    /// this time, it no longer has its data from this list.
     package var adoptedAt: UInt64
     /// The digests of the placements with these voters under which the reporter voted, oldest first.
     package var voted: [UInt64]
     /// The clock reading of the reporter's last vote on any slot under each placement in `voted`. Zero means unknown.
     package var votedAt: [UInt64]
-    /// The clock reading that dates this list. A vote with a later reading was cast after this list. It is the maximum, over all reporters,
-    /// of when they adopted a placement with these voters, when they last voted there, and the earlier votes that its potential voters
-    /// reported. Zero means that some reporter did not send it.
+    /// The clock reading that orders this list relative to votes: a vote with a later reading was cast after this list. It is the maximum,
+    /// over all reporters, of three times: adopting a placement with these voters, last voting under it, and any earlier vote that its
+    /// potential voters reported. Zero means that some reporter did not send a reading.
     package var since: UInt64
-    /// The placements under which a peer voted after sealing enough of these voters. The list is closed once enough peers vote there.
+    /// The placements under which a peer voted after sealing enough of `voters`. This list is closed once enough peers vote under them.
     package var closers: [UInt64]
 
     package init(
@@ -94,7 +94,7 @@ package struct OpenLists: Hashable, Sendable {
     @discardableResult package mutating func merge(_ list: VoterList) -> Bool {
         // This runs for every list of every slot in a seal, so it avoids copying lists and comparing their voters.
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
-            // The copy shares its arrays with the other slots of the list, which makes comparing them cheap.
+            // Copying the list lets all of its slots share the same arrays, so later comparisons are cheap.
             var received = list
             (received.adoptedAt, received.voted, received.votedAt) = (0, [], [])
             lists.append(received)
@@ -115,8 +115,8 @@ package struct OpenLists: Hashable, Sendable {
 
     /// Records that this peer is leaving a placement.
     /// - Parameters:
-    ///   - votedAt: The clock reading of its last vote under that placement, or `nil` if it did not vote.
-    ///   - shared: The lists that other slots have already left. Equal lists share their arrays, which makes comparing them cheap.
+    ///   - votedAt: The clock reading of this peer's last vote under that placement, or `nil` if it did not vote.
+    ///   - shared: The lists already recorded for other slots. Equal lists share their arrays, which makes comparing them cheap.
     mutating func leave(
         _ voters: [PeerID], entered: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?, shared: inout Set<VoterList>
     ) {

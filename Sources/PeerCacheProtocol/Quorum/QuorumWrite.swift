@@ -59,7 +59,7 @@ package struct QuorumWrite: Sendable {
     /// Records that a voter has rejected the write, but may accept a retry.
     package mutating func refused(_ voter: Int) { note(.refused, voter) }
 
-    /// Records that a voter cannot store the write. This is final, because its watermark has reached the stamp, which retries keep.
+    /// Records that a voter can never store the write, because its watermark has reached the write's stamp and retries reuse that stamp.
     package mutating func recordUnstorable(_ voter: Int) { note(.unstorable, voter) }
 
     private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }

@@ -4,7 +4,7 @@ internal import PeerCacheCore
 extension VoterMachine {
     enum Decision {
         case wait
-        /// No write can have completed in any earlier list.
+        /// None of the earlier voter lists has a completed write, so there is nothing to fetch.
         case noEarlierVotes
         /// Enough voters have left every relevant list. If there are no peers to fetch from, the local data is sufficient.
         case fetch([PeerID], isAll: Bool)
@@ -41,8 +41,8 @@ extension VoterMachine {
                 discardedAt = peerState.discardedAt(slot)
             }
             guard discardedAt <= own?.adoptedAt ?? 0 else {
-                // A peer drops the list when it discards the slot. If it still reports the list, then it discarded the slot earlier, and
-                // the reported time was rounded up (``SlotsSince``).
+                // Discarding a slot also drops its voter list. So if the peer still reports this list, the discard came before the list,
+                // and only looks later because ``SlotsSince`` rounded its time up.
                 if own?.adoptedAt ?? 0 == 0 { summary.discarded += 1 }
                 continue
             }
@@ -63,18 +63,19 @@ extension VoterMachine {
         return summary
     }
 
-    /// Decides whether enough voters have left each earlier list, and which peers to fetch the slot from.
+    /// Decides whether enough voters have left each earlier list, and which peers to fetch the slot from. Q is a list's seal quorum.
     ///
-    /// Any Q voters of a list together know every write that completed in it. If Q of them voted under the same placement, they also know
-    /// all earlier writes. Otherwise the older lists must be consulted too, because a peer that never voted may know nothing about them.
+    /// Any Q voters of a list together know every write that completed in that list. If Q voters voted under the same placement, they also
+    /// know all earlier writes. Otherwise the older lists must be consulted too, because a peer that never voted may lack their writes.
     ///
-    /// A peer discards a slot only after all voters of a later list are voting. They have its data, and it reports their list instead.
+    /// A peer discards a slot only after all voters of a later list have its data and are voting. The peer then reports that later list.
     ///
-    /// Clock readings order the lists, because a peer learns the times of all earlier votes before it votes (``propagateVoteTimes(_:)``). A list
-    /// that is older than the votes of Q voters therefore preceded them, and can be skipped.
+    /// Clock readings order the lists, because a peer learns the times of all earlier votes before it votes (``propagateVoteTimes(_:)``). A
+    /// list can therefore be skipped if its time is earlier than the votes of Q voters.
     ///
-    /// A peer that has since voted elsewhere may no longer report the lists in between, although it had their data when it voted. If the
-    /// peers' last votes are inconclusive, all votes with a known time count, and the slot is also fetched from Q peers that cast them.
+    /// A peer that voted under several placements may have dropped the lists in between, although it had their data when it voted. So each
+    /// peer's last vote is tried first. If that is inconclusive, all timed votes count, and the slot is also fetched from Q of their
+    /// voters.
     func decide(_ slot: Slot) -> Decision {
         let decision = decide(slot, byEarlierVotes: false)
         if case .wait = decision { return self.decide(slot, byEarlierVotes: true) }
@@ -103,8 +104,8 @@ extension VoterMachine {
             isOpen = true
             let settled = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
             for peers in settled.isEmpty ? [summary.left] : Array(settled) {
-                // This peer is one of the Q, so its data suffices. That is unsafe if the new list has a smaller Q, because a successor
-                // might then consult too few of its voters.
+                // This peer belongs to the seal quorum, so it needs no other peer's data. The shortcut is unsafe if the new list has a
+                // smaller seal quorum, because a successor might then consult too few of the new list's voters.
                 if peers.contains(me), scheme.sealQuorum(of: list.voters.count) <= mayKeep {
                     isAll = false
                     continue
@@ -123,8 +124,8 @@ extension VoterMachine {
         return isOpen ? .fetch(from, isAll: isAll) : .noEarlierVotes
     }
 
-    /// Seals peers again if they responded before this peer learned of a later vote, so that they learn that vote's time too. One of them
-    /// may become the only survivor that can report that this peer voted after it.
+    /// Repeats the seal to each peer that does not know the time of the latest vote yet. After a failure, such a peer may be the only
+    /// survivor that can report that this peer's vote came after that vote.
     mutating func propagateVoteTimes(_ slot: Slot) {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
         since = max(since, latest)

@@ -44,14 +44,14 @@ extension VoterMachine {
         for slot in response.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
     }
 
-    /// Drops the old lists once all voters are voting. Any voter that is sealed from now on leaves this list or a later one.
+    /// Drops a slot's old lists once all its voters are voting. A later seal can only make a voter leave the current list or a newer one.
     private mutating func close(_ slot: Slot) {
         lists[slot.index] = OpenLists()
         listed.remove(slot)
     }
 
-    /// Discards a slot, because its new voters know everything that this peer knew. This peer keeps reporting their list until it votes
-    /// itself, or sees that all voters of a later list are voting.
+    /// Discards a slot, because its new voters have all of this peer's data. This peer keeps reporting the new voters' list until it votes
+    /// on the slot again, or sees that all voters of a later list are voting.
     private mutating func discard(_ slot: Slot, _ effects: inout [Effect]) {
         lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])
         listed.insert(slot)

@@ -41,7 +41,7 @@ extension VoterMachine {
         guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
         resealCount += 1
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
-            // Every eighth round goes to all members, in case the voters do not know enough.
+            // Every eighth round seals all members, because the known voters may be unaware of some earlier lists.
             for peer in resealCount % 8 == 0 ? present : recipients(slot) { pendingSeals.insert(slot, for: peer) }
         }
     }
@@ -49,7 +49,7 @@ extension VoterMachine {
     mutating func sendSeals(_ effects: inout [Effect]) {
         for peer in pendingSeals.keys {
             guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = pendingSeals[peer] else { continue }
-            // Each response can change the lists, and each change repeats the seals. Waiting lets one repetition cover many changes.
+            // Wait for the seal in flight. Any response can change the lists and require a new seal, so one seal then covers many changes.
             if isSealing(peer) { continue }
             for part in slots.subtracting(voting).intersection(assignedSlots).slots.slices(of: Seal.slotsMax) {
                 var groups = ListGroups()
@@ -146,9 +146,9 @@ extension VoterMachine {
             return fetch(slot, from: peers)
         case .noEarlierVotes: break
         }
-        // The peers that are already voting reached the same conclusion, and have every entry.
+        // Fetch from the peers that are already voting. They have made the same decision, and have every entry.
         if !voters.isEmpty, previouslyVotedSlots.contains(slot) { return fetch(slot, from: voters) }
-        // If all members confirm that no write can have completed in an earlier list, the slot starts empty.
+        // Start the slot empty if all members confirm that no earlier list has a completed write.
         guard !previouslyVotedSlots.contains(slot) || !lists[slot.index].isEmpty, present.count + 1 >= configuration.minimumPeers,
             present.allSatisfy({ responses[$0]?.sealed.contains(slot) == true })
         else { return }

@@ -13,7 +13,7 @@ package struct VoterMachine: Sendable {
     package internal(set) var placement = Placement.empty
     /// The clock reading at which this peer adopted the placement.
     var entered: UInt64 = 0
-    /// The later of `entered` and the latest vote under an earlier placement that is known to this peer or to a peer that sealed it.
+    /// The later of `entered` and the time of the latest known vote under an earlier placement, including times learned from seals.
     var since: UInt64 = 0
     /// The clock reading of this peer's last vote under the current placement.
     var votedAt: UInt64 = 0
@@ -23,10 +23,10 @@ package struct VoterMachine: Sendable {
     package internal(set) var assignedSlots = SlotSet()
     /// The slots on which this peer is voting.
     package internal(set) var voting = SlotSet()
-    /// The slots on which another peer may be voting under the current placement, because it has sealed this peer.
+    /// The slots for which another peer has sealed this peer, and so may already be voting under the current placement.
     var mayBeOpen = SlotSet()
-    /// For each slot, the lists of earlier placements that may still form a quorum. A voting peer keeps closed lists until all voters are
-    /// voting, because it must report them to the others.
+    /// For each slot, the voter lists of earlier placements that may still form a quorum. Closed lists are kept too until all current
+    /// voters are voting, because this peer must report those lists to the voters that are still waiting.
     package var lists: [OpenLists]
     /// The slots on which this peer is voting and for which it fetched everything that any voter knew.
     var fullyMergedSlots = SlotSet()
@@ -62,7 +62,7 @@ package struct VoterMachine: Sendable {
     /// For each slot, the number of sources that remain to be fetched. Zero means that no fetch is in progress.
     var sourcesLeft: [UInt8]
 
-    /// The time of the next poll of the voters of unfinished slots.
+    /// The time of the next poll that checks whether the voters of the `unfinished` slots are voting.
     var queryAt: Instant?
 
     var calls: [CallID: Call] = [:]  // No result depends on the iteration order.
@@ -79,7 +79,7 @@ package struct VoterMachine: Sendable {
         var since: UInt64 = 0
         /// The times at which the peer discarded slots, from its latest response about each slot.
         var times: [(slots: SlotSet, discardTimes: [SlotsSince])] = []
-        /// The lists that the peer was in. They are indexed by ``VoterList/votersSum`` because there may be hundreds, and never iterated.
+        /// The voter lists that include the peer, keyed by ``VoterList/votersSum`` because there may be hundreds. It is never iterated.
         private var named: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
 
         func discardedAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.discardTimes[slot] ?? 0 }

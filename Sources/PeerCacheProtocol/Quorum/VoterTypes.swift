@@ -14,7 +14,7 @@ extension VoterMachine {
     package enum Request: Sendable {
         /// Asks the peer to leave all earlier placements.
         case seal(Seal)
-        /// Fetches and applies a transfer batch. Local entries that the peer lacks are dropped if they are older than its watermarks.
+        /// Fetches and applies a transfer batch. A local entry is dropped if the peer lacks it and has a watermark above its stamp.
         case pull(PullRequest)
     }
 
@@ -51,7 +51,7 @@ package struct Seal: Hashable, Sendable {
     package var slots: SlotSet
     /// The open lists that the sender knows, with their slots.
     package var lists: [OpenList]
-    /// The sender's time for this placement (``VoterList/since``).
+    /// The clock reading by which the sender orders this placement relative to earlier votes (``VoterList/since``).
     package var since: UInt64
     /// Whether the sender only wants ``SealResponse/voting``. A query does not fence the receiver.
     package var isQuery: Bool
@@ -81,7 +81,7 @@ package struct SealResponse: Hashable, Sendable {
     package var since: UInt64 = 0
     /// The slots that the peer knows to have had a vote under an earlier placement.
     package var previouslyVoted = SlotSet()
-    /// The slots that the peer bootstrapped. Such a vote does not prevent other peers from bootstrapping them too.
+    /// The slots that the peer started empty, having found no earlier vote. Other peers may still start these slots empty too.
     package var bootstrapped = SlotSet()
     /// The slots for which the peer has no data.
     package var empty = SlotSet()
@@ -100,7 +100,7 @@ package struct VoterConfiguration: Hashable, Sendable {
     /// The delay before a failed request is retried.
     package var retryAfter: Duration = .milliseconds(100)
     /// How long a peer waits after a placement change for all voters to respond, before it settles for a quorum. Members often join in
-    /// quick succession, and a list that has had a vote is more expensive for its successors to close.
+    /// quick succession, and voting in each short-lived list would make more work for the voters that come later.
     package var voterWaitTime: Duration = .milliseconds(300)
     /// The interval between seals while this peer is waiting to vote. It gradually backs off to 16 times this value.
     package var sealInterval: Duration = .milliseconds(250)

@@ -8,7 +8,7 @@ package struct DirtyBuckets: Sendable {
     private var pendingSince: Int64 = 0, nextRepeatAt = Int64.max, laterRepeatAt = Int64.max
     /// The buckets in flight. `new` has those sent for the first time, and `old` has the repeats.
     private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
-    /// The second invalidation is delayed by as long as the first one was, up to this limit.
+    /// The limit on the delay before a bucket's second invalidation. That delay matches how late the first invalidation was.
     package static let maxRepeatDelay: Int64 = 600_000
 
     package init() {}

@@ -3,7 +3,7 @@ package import PeerCacheCore
 /// Tracks the buckets in which this replica received writes in the last 15 to 30 seconds, and the slots that changed owners. If an owner
 /// dies before it has sent its invalidations to other regions, its replicas use this to send them. All times are milliseconds.
 package struct RecentReplicatedWrites: Sendable {
-    /// The length of a generation. It exceeds the time needed to declare an unresponsive peer dead.
+    /// How long one generation of records collects writes. It exceeds the time needed to declare an unresponsive peer dead.
     package static let keepFor: Int64 = 15_000
     private struct Generation {
         var buckets = BucketSet()

@@ -7,7 +7,7 @@ package struct BatchContext {
     package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
     /// Whether this peer is a replica of the slot for the cache.
     package var isReplica: (CacheIndex, Slot) -> Bool
-    /// Whether the source is authoritative for the cache, so that its watermarks and missing entries are meaningful.
+    /// Whether the batch's sender is authoritative for the cache, so that its watermarks and missing entries are meaningful.
     package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
     /// Returns `false` for a stamp that is too far in the future.
@@ -31,7 +31,7 @@ package struct BatchContext {
         accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.stamp) }
     }
 
-    /// Returns the separate watermarks of caches that the source is still fetching. Voters use the shared one, which can only be too high.
+    /// Returns the per-cache watermarks of caches that the sender is still fetching. Voters use the bucket's watermark, which is no lower.
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !dropsUnknown else { return [:] }
         return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
@@ -45,8 +45,8 @@ package struct BatchContext {
         return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
     }
 
-    /// Returns the bucket's entries that this peer should store. They are sorted by stamp, because an entry that expires or is evicted on
-    /// arrival raises the watermark, which would reject the older ones.
+    /// Returns the bucket's entries that this peer should store, oldest first. The order matters because an entry that expires or is
+    /// evicted on arrival raises the watermark, and the watermark would then reject older entries.
     func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [(entry: WireEntry, id: KeyID)] {
         bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
             guard let cache = caches[entry.cache], isReplica(cache, Slot(containing: bucket.index)) else { return nil }
@@ -66,7 +66,7 @@ package struct TransferBatchResult {
         package var key: OwnedKey
         package var stamp: Stamp
         package var version: UInt64
-        /// The time to live from the stamp, or `nil` for none. The separate response for the value does not say how long ago it expired.
+        /// The time to live from the stamp, or `nil` for none. It is kept here because the later fetch omits how long ago a value expired.
         package var ttlMilliseconds: UInt64?
     }
 
@@ -91,8 +91,8 @@ package struct TransferBatchResult {
 }
 
 extension ByteStore {
-    /// Builds the batch for a pull request, reading each bucket atomically. It stops at the first absent slot, and is `nil` if that comes
-    /// first.
+    /// Builds the batch for a pull request, reading each bucket atomically. The batch ends before the first slot that this store lacks.
+    /// Returns `nil` if the store lacks the first requested slot.
     /// - Parameters:
     ///   - withExpired: Whether to include expired values, because the requester keeps them too.
     ///   - since: The clock reading below which entries are omitted, because the requester already has them.
@@ -102,7 +102,7 @@ extension ByteStore {
     ) -> [UInt8]? {
         var batch = BatchBuilder()
         guard let (slots, next) = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
-        // The caches' watermarks are read last, to cover entries that were dropped meanwhile. They do not cover omitted values.
+        // Read the caches' watermarks last, to cover entries dropped meanwhile. Skip them if expired values were omitted from the batch.
         let watermarks = withExpired && batch.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
         return batch.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
     }
@@ -155,11 +155,11 @@ extension ByteStore {
         }
     }
 
-    /// Merges a requested batch by comparing stamps. Each bucket's watermark is then raised to the source's, so that entries which the
-    /// source has dropped are also rejected here if they arrive late.
+    /// Merges a requested batch by comparing stamps. Each bucket's watermark is then raised to the sender's, so that entries which the
+    /// sender has dropped are also rejected here if they arrive late.
     /// - Parameters:
     ///   - request: The request. Buckets of other slots are rejected.
-    ///   - isPossiblyStale: Whether to drop local entries that the source lacks and that are below its watermark, because they may be stale.
+    ///   - isPossiblyStale: Whether to drop local entries that the sender lacks and that are below its watermark, since they may be stale.
     package func merge(
         _ batch: UnsafeRawBufferPointer, request: PullRequest, isPossiblyStale: Bool, _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {

@@ -9,9 +9,9 @@ extension ByteStore {
     /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
     /// - Parameters:
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
-    ///   - isReloadable: Returns whether a cache's values come from a data source. If two groups of peers wrote the same key, the diverged
-    ///     group's value is dropped, because it may have been derived from a false miss. In a reloadable cache it also invalidates an older
-    ///     established value, because it may have been loaded after an invalidation.
+    ///   - isReloadable: Returns whether a cache's values come from a data source. If both sides of a partition wrote a key, the diverged
+    ///     side's value is dropped, because it may have been derived from a false miss. A reloadable cache also drops the established
+    ///     side's value if that is older, because the diverged side may have invalidated the key before loading it.
     package func apply(
         batch: UnsafeRawBufferPointer, request: PullRequest, modes: [Slot: BatchMode], isReloadable: (CacheIndex) -> Bool,
         _ context: BatchContext
@@ -43,7 +43,7 @@ extension ByteStore {
             let tombstones = discardReplacedEntries(of: bucket.index, by: entries, watermark: watermark, mode, isReloadable, context)
             let deferredBefore = result.deferred.count
             for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
-                // A later step of the takeover may offer the same entry.
+                // Raise the watermark over an invalidated entry, because a later step of the takeover may offer that entry again.
                 if isInvalidated { raiseWatermark(for: id, to: entry.stamp) } else { merge(entry, id, context, &result) }
             }
             let last = TransferBatchResult.PendingWatermark(
@@ -51,7 +51,7 @@ extension ByteStore {
             if result.deferred.count > deferredBefore { result.watermarks.append(last) } else { raiseWatermark(last) }
         }
 
-        // A batch omits the buckets that are empty at the source.
+        // A batch omits the buckets that are empty at its sender.
         for (position, slot) in request.slots.enumerated() where position <= result.slots {
             guard let mode = modes[slot], mode.isReplacement, !isEmpty(slot) else { continue }
             let covered = BucketIndex.all(of: slot).prefix(position == result.slots ? result.next : BucketIndex.perSlot)
@@ -62,8 +62,8 @@ extension ByteStore {
         return result
     }
 
-    /// Whether a value from a ``ReplicaMachine/takeoverSource(of:)`` is still valid according to this store, which may have a removal that
-    /// the source missed. Watermarks count too, so the result can be `false` for a value that the transfer keeps.
+    /// Whether a value read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid, given that this store may have a removal that the
+    /// other peer missed. The check includes watermarks, so it can reject a value that the transfer would keep.
     package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
         guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
         return entryInfo(id, key)?.stamp == stamp || wouldAccept(id, key, stamp: stamp, version: version)
@@ -91,7 +91,7 @@ extension ByteStore {
         }
     }
 
-    /// Settles a conflict between two groups in a reloadable cache. In a versioned cache, the source versions do that instead.
+    /// Resolves conflicting writes from both sides of a partition in a reloadable cache. Versioned caches compare source versions instead.
     private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
         let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
         _ = applyTombstone(id, key, stamp: stamp.successor, keep: keep, now: context.now)
@@ -99,10 +99,10 @@ extension ByteStore {
 
     // MARK: Invalidations in versioned caches
 
-    // These invalidations have no source version, so they store no tombstone and only raise the watermark. When groups merge, an entry is
-    // therefore dropped if the diverged group lacks it and has a later watermark. The data source still has the value.
+    // An invalidation has no source version, so it stores no tombstone and only raises the watermark. When a partition heals, an entry is
+    // therefore dropped if the diverged side lacks it and has a later watermark. The value can be reloaded from the data source.
 
-    /// Drops the local entries that the diverged source may have invalidated.
+    /// Drops the local entries that the batch's sender may have invalidated while it was on the diverged side of a partition.
     private func dropInvalidated(
         in bucket: BucketIndex, byGroupWith entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp,
         _ context: BatchContext
@@ -115,7 +115,7 @@ extension ByteStore {
         }
     }
 
-    /// Whether this peer's diverged group may have invalidated an entry of the established source.
+    /// Whether this peer, on the diverged side of a partition, may have invalidated an entry that the established side has sent.
     private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID) -> Bool {
         guard isVersioned(id.cache), entry.kind != .tombstone, entryInfo(id, entry.key.bytes) == nil else { return false }
         return entry.stamp < invalidationWatermark(of: id)
@@ -133,8 +133,8 @@ extension ByteStore {
     }
 
     /// Discards the local values of a bucket that a replacement does not keep.
-    /// - Returns: The tombstones to discard once the source's watermark applies. If they stayed, writes between their stamps and the
-    ///   watermark would be accepted.
+    /// - Returns: The tombstones to discard once the sender's watermark applies. A remaining tombstone would let in writes that are newer
+    ///   than the tombstone but older than the watermark.
     @discardableResult
     private func discardReplacedEntries(
         of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp, _ mode: BatchMode,
@@ -149,9 +149,9 @@ extension ByteStore {
         var tombstones: [LocalEntry] = []
         for entry in local where context.isSourceAuthoritative(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
             let cache = entry.id.cache, isListed = sourceEntries[entry.key] != nil
-            // If the source lacks the key, its watermark shows whether it may have dropped a newer version.
+            // If the sender lacks the key, its watermark shows whether it may have dropped a newer version.
             let isPossiblyCurrent = isListed || entry.stamp > watermark(cache)
-            // Other tombstones stay, so that another group's removals carry over. A watermark cannot replace a source version.
+            // Keep tombstones that may be current, so that removals survive a merge, and versioned ones, which no watermark can replace.
             if entry.isRemoval {
                 if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
                 continue
@@ -171,7 +171,7 @@ extension ByteStore {
         return tombstones
     }
 
-    /// Applies the source's watermark to a bucket whose entries have all arrived.
+    /// Applies the sender's watermark to a bucket whose entries have all arrived.
     package func raiseWatermark(_ watermark: TransferBatchResult.PendingWatermark) {
         raiseWatermark(of: watermark.bucket, to: watermark.stamp, cacheWatermark: watermark.cacheWatermarks)
         watermark.tombstones.forEach(discard)

@@ -39,7 +39,7 @@ package struct OwnershipLease: Sendable {
     private let writeDuration: Int64
     private let isolationTimeout: Int64
     /// The members from which a majority is needed. An unresponsive member is removed only while the lease is held. Otherwise each side of
-    /// a partition would shrink until it had its own majority.
+    /// a partition would drop the other side's members until it had a majority of its own.
     private var members = SortedMap<PeerID, Voter>()
     private var hasJoined = false
     private var isIsolated = false
@@ -106,8 +106,8 @@ package struct OwnershipLease: Sendable {
     package mutating func renew(by voter: PeerID, sentAt: Int64, now: Int64) {
         // A lapse must be noticed even if this renewal ends it.
         tick(now: now)
-        // A member that this peer still believes dead is not in its placement. If its vote counted when a partition ends, this peer would
-        // take over all slots without asking the majority.
+        // Ignore a voter that this peer still believes dead, because the placement omits that voter. If its renewal counted when a
+        // partition heals, this peer would take over all slots without asking the majority.
         members.change(voter) { if $0.lostAt == nil { $0.renewedAt = max($0.renewedAt, sentAt) } }
         tick(now: now)
     }
@@ -137,13 +137,13 @@ package struct OwnershipLease: Sendable {
         expiry = majorityRenewedAt + duration
     }
 
-    /// In a cluster of two, the peer with the lower ID is a majority by itself. Its own vote must therefore expire too, because the other
-    /// peer stops waiting for it after `isolationTimeout`.
+    /// Renews this peer's vote for itself. In a cluster of two, the peer with the lower ID is a majority by itself. Its own vote must
+    /// therefore expire too, because the other peer continues alone after `isolationTimeout`.
     private mutating func renewOwnVote(now: Int64) {
         if let own = members[me], now >= own.renewedAt + duration {
             generation += 1
             resumedGeneration = generation
-            // Otherwise the machine would mistake the old status for a new isolation.
+            // Reset the status, or `ReplicaMachine` would treat the new generation as the start of another isolation.
             if status == .heldInIsolation { status = .held }
         }
         members[me] = Voter(renewedAt: members.keys.count == 2 && members.keys.first == me ? now + isolationTimeout : .max / 2)
@@ -152,7 +152,7 @@ package struct OwnershipLease: Sendable {
     private mutating func followView(now: Int64) {
         guard let view else { return }
         let hasLease = status != .lapsed
-        // A new voter has had no time to respond, so it inherits the current lease. A starting peer has no data to protect.
+        // A new voter has had no time to respond, so it inherits the current lease. A starting peer has no data at risk, so it uses `now`.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
             let member = view.member(peer), isUnresponsive = member?.status == .dead && member?.cause == .silent

@@ -21,7 +21,7 @@ package struct ReportResponse: Hashable, Sendable {
 /// Translates between reports and the responses of a5176cb, so that both versions can share a cluster during a rolling deploy.
 extension ReplicaMachine {
     func legacyReport(from response: ReportResponse, of slots: SlotSet, by peer: PeerID) -> SlotReport {
-        // The peer has no origin, but its group is at least as old as the peer itself.
+        // A legacy peer reports no origin, so use its start time. Its group is at least that old.
         SlotReport(origin: startTime(of: peer) ?? 0, slots: slots) { slot in
             let isComplete = response.complete.contains(slot), isPartial = response.partial.contains(slot)
             guard isComplete || isPartial else { return nil }
@@ -44,8 +44,8 @@ extension ReplicaMachine {
         return response
     }
 
-    /// Whether a member may fetch a transfer batch of the slot. A replica running a5176cb may copy from the previous owner, which releases
-    /// some caches as soon as the new owner serves. That request is rejected, because the batch would wrongly look complete.
+    /// Whether a member may fetch a transfer batch of the slot. A replica running a5176cb may try to copy from the previous owner. Such a
+    /// request is rejected, because the previous owner may already have released some caches and the batch would wrongly look complete.
     func canSendBatch(of slot: Slot, to requester: PeerID) -> Bool {
         guard states[slot].copy != nil else { return false }
         return placement.owner(of: slot) == requester || !lacksCaches(of: slot, neededBy: placement.index(of: requester))

@@ -13,7 +13,7 @@ extension ReplicaMachine {
         // Reports and transfers are only valid under the placement that they were made for.
         (polls, sources) = (SortedMap(), SortedMap())
 
-        // While no peer owns the slots, nothing delivers invalidations to them. A short gap is normal when the only peer is replaced.
+        // While slots have no owner, their copies miss invalidations. A short gap is normal when the only peer is being replaced.
         let wasOwnerlessTooLong = ownerlessSince.map { now - $0 > configuration.ownerlessLimit } ?? false
         ownerlessSince = next.isEmpty ? ownerlessSince ?? now : nil
 
@@ -27,7 +27,7 @@ extension ReplicaMachine {
                 states[slot].copy = SlotCopy(origin: origin, rank: new)
                 effects.append(.store(slot, .adopt))
             }
-            // The first successor may have served the slot and may be gone, so this copy is no longer known to have every write.
+            // The owner has changed a second time. The owner in between may have accepted writes that this copy lacks.
             if hasNewOwner, old != 0 { states[slot].copy?.isLastOwner = false }
             if wasOwnerlessTooLong, hadCopy { states[slot].copy?.isStale = true }
             let gainsCaches = old < maxCopiesBefore ? new < old && hasCaches(between: new, and: old) : new < maxCopies
@@ -44,7 +44,7 @@ extension ReplicaMachine {
         }
         awaitOwner(of: replicated, &effects)
 
-        // A member that is older than this group may belong to an established one, which would have better copies of every slot.
+        // A member that started before this peer's group formed may come from an older group, whose copies would take precedence.
         let isMergingWithOlderGroup = joined.contains { peer in startTime(of: peer).map { $0 < origin } ?? false }
         if isMergingWithOlderGroup { retakeOwnedSlots(&effects) } else { restartTakeover(&effects) }
     }

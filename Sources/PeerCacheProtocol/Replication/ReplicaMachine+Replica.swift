@@ -28,7 +28,7 @@ extension ReplicaMachine {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
         let rank = states[slot].rank, surplus = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
         guard let fewest = surplus.first, let most = surplus.last else { return false }
-        // This copy receives no more writes. After a crash the replicas would supply them, but a cache with one copy has no replicas.
+        // This copy receives no more writes, so release the single-copy caches. No replica could bring them up to date after a crash.
         if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
         (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
         (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)
@@ -108,7 +108,7 @@ extension ReplicaMachine {
         var replicated: [Slot] = [], affectsTakeover = false
         for slot in slots.slots {
             guard let copy = states[slot].copy else { continue }
-            // The last owner has every write. Only its successor can have newer ones.
+            // A copy kept by the last owner has every write, so only a notice from the slot's new owner can make it stale.
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
             states[slot].copy?.isStale = true
             states[slot].needsTransfer = true
@@ -120,7 +120,7 @@ extension ReplicaMachine {
 
     // MARK: On the owner
 
-    /// Records that a write could not be sent to a replica. The next notice informs the replica.
+    /// Records that a write could not be sent to a replica. The replica is notified later that its copy of the slot is stale.
     package mutating func markDirty(_ slot: Slot, at peer: PeerID) {
         guard peer != me, present.contains(peer) else { return }
         missed.insert(slot, for: peer)
@@ -135,8 +135,8 @@ extension ReplicaMachine {
         return all
     }
 
-    /// Whether a replica may have taken a slot over while this peer was out of contact. Its notice is held back then, because marking its
-    /// copy stale would make this peer's older copy the base of the next takeover.
+    /// Whether a replica may have taken a slot over while this peer was out of contact. If so, it is not told about missed writes, because
+    /// it would mark its copy stale, and the next takeover would start from this peer's older copy.
     private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
         guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
         if let remote = takeover?.reports[peer]?[slot] { return remote.origin != own.origin || remote.term > own.term }

@@ -23,7 +23,7 @@ extension ReplicaMachine {
 
     mutating func authorityChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
         authority = status
-        // The unreachable peers may still be running. If they return, their group must count as the established one.
+        // The unreachable peers may still be running. Take a later origin, so that their copies win if the two groups merge again.
         if status == .heldInIsolation { origin = now.hlc }
         // Other members may have taken over while the lease had lapsed.
         retakeOwnedSlots(&effects)

@@ -18,7 +18,7 @@ extension ReplicaMachine {
 
         var isIdle: Bool { owned.isEmpty && replicated.isEmpty && backgroundCall == nil && urgentCall == nil }
 
-        /// Urgent calls sweep over the slots. If each began at the lowest one, new requests for low slots would starve the high ones.
+        /// Returns the next demanded slots in round-robin order. Always starting at the lowest slot would starve the high slots.
         func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {
             let waiting = owned.intersection(demanded).slots, ahead = waiting.drop { $0.index < urgentCursor }
             return Array((ahead.isEmpty ? waiting[...] : ahead).prefix(PullRequest.slotsMax))
@@ -48,8 +48,8 @@ extension ReplicaMachine {
         return part
     }
 
-    /// If a single replacement is all that remains of the slot's takeover, returns the member that it is fetched from. No peer accepts
-    /// writes to the slot during the takeover, so that member's values are current (`Protocol.md, "Takeover"`).
+    /// Returns the member from which the slot is being copied, if that copy is the last step of the takeover. No peer accepts writes to the
+    /// slot during the takeover, so that member's values are current (`Protocol.md, "Takeover"`).
     package func takeoverSource(of slot: Slot) -> PeerID? {
         guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps, steps.count == 1, case .replace = steps[0].mode
         else { return nil }
@@ -126,7 +126,7 @@ extension ReplicaMachine {
         }
     }
 
-    /// The report that the plans were based on is out of date, so it has to be requested again.
+    /// Requests new reports, because a member no longer has a copy that it reported, so the transfer plans are out of date.
     private mutating func sourceLostCopy(of slots: [Slot], _ effects: inout [Effect]) {
         awaitOwner(of: slots.filter { states[$0].rank != 0 }, &effects)
         if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.placementMismatchRetry, &effects) }

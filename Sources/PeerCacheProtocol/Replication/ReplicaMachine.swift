@@ -107,11 +107,11 @@ package struct ReplicaMachine: Sendable {
         to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
     ) -> ReportResponse {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
-        // A new member discards its copies when it learns that their owner is serving, so it has to report them first.
+        // A new member discards its copies once it learns that the owner is serving, so reveal that only after it has reported them.
         let hasReported = !newMembers.contains(requester)
         let report = SlotReport(origin: authority == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
-            // Replicas poll during a takeover and ignore the copy until it is served, so skip the store lookup in that phase.
+            // Skip the store lookup during a takeover, because polling replicas ignore this copy until the slot is served.
             copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
             copy.isServing = states[slot].phase == .owner && hasReported
             copy.hasLaggingReplica = lagging.contains(slot)

@@ -37,7 +37,7 @@ package struct SlotReport: Hashable, Sendable {
 extension SlotReport {
     private static let headerBytes = 10, copyBytes = 26, positionBytes = 4
 
-    /// The format is described at `ReportResponse.report` in `peer.proto`.
+    /// The encoded report. The format is described at `ClaimAnswer.report` in `peer.proto`.
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
         bytes.append(littleEndian: origin)

@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// A set of slots with the clock reading at which a peer took them over or discarded them.
 package struct SlotsSince: Hashable, Sendable {
-    /// The maximum number of distinct readings, in memory and on the wire. Beyond it, the earliest are rounded up to a later one. At worst,
-    /// the wrong former owner is then considered the latest, or a peer vouches for fewer voter lists, which delays a vote.
+    /// The maximum number of distinct readings, in memory and on the wire. Beyond this limit, the earliest readings are rounded up. At
+    /// worst, the wrong former owner then appears to be the latest, or a vote is delayed because a peer counts toward fewer voter lists.
     package static let countMax = 32
 
     package var since: UInt64

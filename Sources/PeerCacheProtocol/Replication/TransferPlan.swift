@@ -14,7 +14,7 @@ package enum BatchMode: Hashable, Sendable {
     /// The batch comes from a stale copy of another group. Its values may have been replaced, so only its removals are taken.
     case mergeRemovals
 
-    /// The source may leave out entries that are older than this reading.
+    /// The sender of the batch may leave out entries that are older than this clock reading.
     package var oldestNeeded: UInt64 {
         if case .merge(let since) = self { since } else { 0 }
     }
@@ -65,7 +65,7 @@ extension TransferPlan {
         var all = others
         all.append((me, own))
         for index in all.indices where all[index].copy.origin == 0 { all[index].copy.origin = origin }
-        // A group that continued in isolation while a peer was paused is that peer's successor, although its origin is the later one.
+        // If a group continued in isolation while a peer was paused, the paused peer's copy is stale despite its earlier origin.
         let successors = all.map(\.copy).filter { $0.isComplete && !$0.isDormant && !$0.isStale && !startTimes.contains($0.origin) }
         for index in all.indices where all[index].copy.isDormant && successors.contains(where: { $0.origin > all[index].copy.origin }) {
             all[index].copy.isStale = true
@@ -99,11 +99,11 @@ extension TransferPlan {
         let rest = all.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
         let stepsForBase = steps.count
         for (peer, copy) in rest where !isOrderly && divergence(of: copy) == nil && (base != nil || !copy.isStale) {
-            // A merge is subject to the eviction watermarks that its own entries raise, so an empty copy starts with a replacement.
+            // Fill an empty copy with a replacement. A merge could reject entries because of watermarks that the same batch has raised.
             let isFirstCopy = base == nil && steps.isEmpty && (own.isEmpty || own.isStale)
             steps.append(Step(peer, isFirstCopy ? .replace(keepingSince: 0) : .merge(since: baseTerm)))
         }
-        // A diverged value never replaces an existing one, so the copy with the latest values has to come first.
+        // A value from a diverged copy never replaces an existing value, so merge the last owners' copies first. They are the newest.
         for isLastOwner in [true, false] {
             for (peer, copy) in rest where !copy.isStale && copy.isLastOwner == isLastOwner {
                 if let since = divergence(of: copy) { steps.append(Step(peer, .mergeDiverged(since: since))) }
@@ -127,7 +127,7 @@ extension TransferPlan {
         let usable = all.filter { $0.copy.isComplete && !$0.copy.isStale }
         guard let latest = usable.max(by: { $0.copy.term < $1.copy.term })?.copy else { return nil }
         func quality(_ copy: SlotCopy) -> (Int, UInt64, Int) { (-Int(copy.rank), copy.term, copy.isLastOwner ? 1 : 0) }
-        // A replica that is not yet aware of an orderly handoff is still in sync.
+        // After an orderly handoff, a replica that still reports the previous term is in sync too.
         return usable.reversed()
             .filter { $0.copy.term == latest.term || ($0.copy.term == latest.previousTerm && latest.previousTerm != 0) }
             .max { quality($0.copy) < quality($1.copy) }

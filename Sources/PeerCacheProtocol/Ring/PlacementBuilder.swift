@@ -170,13 +170,13 @@ struct PlacementBuilder: ~Copyable {
         return best
     }
 
-    /// Frees an eligible peer when all of them are full, which happens with very unequal weights or barely more peers than ranks. It finds
-    /// an earlier slot whose peer is eligible here, and gives that slot to a peer with room. Lower ranks are not changed, so that no rank
-    /// depends on a higher one.
+    /// Makes room at an eligible peer when all are full, which happens with very unequal weights or barely more peers than ranks. It finds
+    /// an earlier slot whose peer is eligible for `slot`, and moves the earlier slot to a peer with room. Lower ranks are not changed, so
+    /// that no rank depends on a higher rank.
     private mutating func makeRoom(_ slot: Int, _ rank: Int) -> Int? {
         // At the last rank, each slot has only one candidate left, so no swap is possible.
         guard open > 0, rank > 0, rank < peers.count - 1 else { return nil }
-        // Resume where the last search ended, because the slots that it skipped are most likely still unusable.
+        // Resume where the last search ended, because the slots that were rejected then are most likely still unusable.
         for _ in 0..<min(slot, swapBudget) {
             swapBudget -= 1
             swapCursor = swapCursor + 1 < slot ? swapCursor + 1 : 0

@@ -23,7 +23,7 @@ struct SlotPreferences: ~Copyable {
     init(peers: [(id: PeerID, weight: Int)]) {
         let weight = peers.reduce(0) { $0 + $1.weight }
         let horizon = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
-        // Each peer exceeds its share of the depth by at most two visits, one of which is due to rounding.
+        // Each peer makes at most two visits more than its weighted share of `depth` visits per slot. One is due to rounding.
         let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
         let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
         let slots = UnsafeMutableBufferPointer<UInt16>.allocate(capacity: visitsMax)

@@ -35,7 +35,7 @@ package enum LegacyTags {
         let tags = encode(UnsafeRawBufferPointer(message.tags))
         message.tags = ProtobufCBinaryData()
         if tags == nil, message.kind == RequestKind.fill.rawValue {
-            // The waiting readers get the value, and the owner does not store it.
+            // The tags do not fit, so have the owner pass the value to the waiting readers without storing it.
             message.flags |= RequestFlags.unstored.rawValue
         } else if tags == nil {
             message.flags |= RequestFlags.tombstone.rawValue

@@ -10,7 +10,7 @@ package enum PayloadDecoder {
         package var index: BucketIndex
         package var watermark: Stamp
         package var entries: [WireEntry]
-        /// The separate watermarks of caches that the source is still fetching. Caches are identified by index, as in an entry.
+        /// The separate watermarks of caches that the sender is still fetching. Caches are identified by index, as in an entry.
         package var cacheWatermarks: [(cache: Int, stamp: Stamp)] = []
         /// Upper limits on ``watermark`` for some caches, by name. They are the same for all buckets of a batch.
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []

@@ -104,7 +104,7 @@ package struct BatchBuilder: ~Copyable {
     }
 
     /// Ends the current bucket. It is omitted if it has neither entries nor an eviction watermark.
-    /// - Parameter gathered: The separate watermarks of caches that this peer is still fetching.
+    /// - Parameter cacheWatermarks: The separate watermarks of caches that this peer is still fetching.
     package mutating func end(
         _ bucket: BucketIndex, watermark: Stamp, cacheWatermarks: [(cache: CacheIndex, stamp: Stamp)] = [],
         name: (CacheIndex) -> [UInt8] = { _ in [] }

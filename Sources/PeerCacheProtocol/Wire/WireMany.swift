@@ -68,7 +68,7 @@ package struct WirePairs: Sequence, IteratorProtocol {
     }
 }
 
-/// The result for one key in a `getMany` response. The caller requests keys that have no item individually.
+/// The result for one key in a `getMany` response. If the response has no item for a key, the caller requests that key separately.
 package struct WireItem: Hashable, Sendable {
     /// The metadata that a near-cache entry needs.
     package struct NearCacheMetadata: Hashable, Sendable {

@@ -21,19 +21,19 @@ package enum RequestKind: UInt32, Sendable {
     case clearCache = 7
     /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
-    /// Asks for a report on slots that the sender owns, gains or has lost under `placement`. It sends a `Claim` and gets a `ReportResponse`.
+    /// Asks for a report on slots that the sender owns, gains or has lost under `placement`. It sends a `Claim` and gets a `ClaimAnswer`.
     case claim = 9
     /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `Page`.
     case pull = 10
     /// Asks which buckets differ. The payload is a `Compare`, and the response is a `Compare` that lists only the differing buckets.
     case compare = 11
-    /// Asks a voter of strict caches to leave all earlier placements. The payload is a `Seal`, and the response is a `SealResponse`.
+    /// Asks a voter of strict caches to leave all earlier placements. The payload is a `Seal`, and the response is a `SealAnswer`.
     case seal = 12
     /// Reads a key of a strict cache from one voter under `placement`.
     case read = 13
     /// Stores a stamped write of a strict cache at one voter. Its acknowledgement counts as a vote under `placement`.
     case store = 14
-    /// Returns a load's result from the caller that holds its lease. The stamp is that of the old value which came with the lease.
+    /// Delivers a load's result from the caller that holds the lease. The stamp identifies the old value that was sent with the lease.
     case fill = 21
     /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that a former owner acknowledged, but may not have
     /// replicated before it died.
@@ -48,8 +48,8 @@ package enum RequestKind: UInt32, Sendable {
     case introduce = 28
     /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
     case status = 30
-    /// Removes a key that another region has written, unless its value matches `digest`, which is zero for a removal. With `expectedStamp`, it
-    /// instead stores the value if the latest known stamp is unchanged, or, without a value, reports whether one would be stored.
+    /// Removes a key that another region has written, unless its value matches `digest` (zero for a removal). If `expectedStamp` is set,
+    /// the request instead stores its value if the key's stamp still matches. Without a value, it only checks the stamp.
     case outdate = 31
     /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
     case outdateBuckets = 32
@@ -98,14 +98,14 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let tombstone = RequestFlags(rawValue: 2)
     /// For `apply`, the value came from a loader and is subject to the admission policy.
     package static let fill = RequestFlags(rawValue: 4)
-    /// With `fallback`, the sender is fetching the slot and wants any entry, or the stamp of a dropped or removed one. For `pull`, the
-    /// transfer is for primary-backup caches, so slots that are stored only for strict caches count as absent.
+    /// With `fallback`, the sender is fetching the slot and wants the key's entry, or its latest known stamp if there is no entry. For
+    /// `pull`, the transfer is for primary-backup caches, so slots that are stored only for strict caches count as absent.
     package static let transfer = RequestFlags(rawValue: 8)
     /// For `read` and `lock`, the response should include the value.
     package static let value = RequestFlags(rawValue: 16)
     /// For `get`, `getMany` and `set`, the caller wants to keep a near-cache entry, provided that it will receive invalidations.
     package static let near = RequestFlags(rawValue: 1 << 16)
-    /// Include the value only if it fits in the response's frame. A larger one is fetched separately, once the newest replica is known.
+    /// Include the value only if it fits in the response's frame. The caller fetches a larger value later, from the newest replica.
     package static let small = RequestFlags(rawValue: 1 << 17)
     /// For `pull`, and for `get` with `fallback`, include expired values. The sender keeps them for as long as the receiver does.
     package static let expired = RequestFlags(rawValue: 1 << 18)
@@ -121,7 +121,7 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let keepExpiry = RequestFlags(rawValue: 1 << 24)
     /// For `look`, the caller lost a conflict and waits for the key's update lock. For `change`, it releases the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
-    /// For `read`, `get` and `look`, include the value's tags. Only peers of commit a5176cb need this, because newer ones always do.
+    /// For `read`, `get` and `look`, include the value's tags. Only peers of commit a5176cb need the flag; newer peers always send tags.
     package static let tags = RequestFlags(rawValue: 1 << 26)
     /// Like `loads`, but applies only if the owner has no loader.
     package static let mayLoad = RequestFlags(rawValue: 1 << 27)
@@ -129,7 +129,7 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let keepTags = RequestFlags(rawValue: 1 << 28)
     /// For `clearCache`, the request comes from another region, which notifies the remaining regions itself.
     package static let fromRegion = RequestFlags(rawValue: 1 << 29)
-    /// For `look`, no write follows, so the caller does not wait for the update lock. An older owner may still grant it one.
+    /// For `look`, no write follows, so the caller does not wait for the update lock. Older versions may grant the lock anyway.
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// All flags that this version knows.
     package static let all: RequestFlags = [
@@ -259,8 +259,7 @@ package struct WireRequest {
 
     /// The time until which the caller waits, in milliseconds since 1970 by the caller's clock. `UInt64.max` means no limit.
     ///
-    /// This can be before the deadline, because callers soon abandon an unresponsive owner and write elsewhere, unless the value is
-    /// chunked.
+    /// This can be before the deadline, because a caller gives up early on an unresponsive owner, except when sending a chunked value.
     package var limitMilliseconds: UInt64 {
         guard deadlineMilliseconds > 0, stamp.clock > 0 else { return .max }
         let deadline = UInt64(deadlineMilliseconds)
