@@ -36,7 +36,7 @@ extension ByteCache {
         }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
         guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
-        // If another peer has just become a replica, the value is still replicated to it, but this call does not wait for that.
+        // If another peer has just become a replica, the value is still sent to that peer, but this call does not wait for it.
         switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: effectiveTTL(ttl), isFill: false)), to: key).step {
         case .replicate, .superseded: break
         default: return false
@@ -52,7 +52,7 @@ extension ByteCache {
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
         guard let untyped = synchronousCache(key), untyped.backingStore == nil else { return nil }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key), owner = untyped.owner
-        // Other threads can win the race repeatedly, so retries are limited. Updates that are already queued for the key have priority.
+        // Limit the retries, because other threads can keep writing the key first. Updates already queued for the key have priority.
         for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
             let knownStamp = untyped.knownStamp(key)
             // The key's slot must have been transferred to this peer completely.

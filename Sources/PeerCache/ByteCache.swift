@@ -120,7 +120,6 @@ package struct ByteCache: Sendable {
 
     // MARK: Writing
 
-    /// Returns `ttl`, or the handle's default if it is nil.
     func effectiveTTL(_ ttl: Duration?) -> Duration? { ttl ?? defaultTTL }
 
     /// Stores a value. If `ttl` is nil, the handle's default applies.

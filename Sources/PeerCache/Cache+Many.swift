@@ -24,7 +24,8 @@ extension Cache {
                 try put(value, for: key, into: &values)
             } else {
                 key.withKeyBytes { _ = list.insert($0) }
-                // A duplicate key adds nothing. A custom key type that calls the closure twice with different bytes adds two entries.
+                // Keep `requested` as long as `list`. `list` does not grow for a duplicate key, and grows by two entries if a custom key
+                // type calls the closure twice with different bytes.
                 while requested.count < list.count { requested.append(key) }
             }
         }
@@ -56,7 +57,6 @@ extension Cache {
     @usableFromInline
     func keyList(count: Int) -> KeyList { KeyList(count: count, untyped.secret) }
 
-    /// The monotonic time, in nanoseconds.
     @usableFromInline
     static var clock: Int64 { ClusterClock.monotonicNanoseconds }
 

@@ -242,12 +242,12 @@ extension Cache {
         let stored = try await Deadline.limit(to: deadline) { try await untyped.replace(undecodable: key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
-        // This process cannot decode the owner's format, as happens during a deploy that changes the type. Load the value locally.
+        // This process cannot decode the owner's value, as happens during a deploy that changes the value type. Run the loader locally.
         guard case .found(let loaded?) = try await untyped.loadLocally(key) else { return nil }
         return value(of: loaded, key, token: token)
     }
 
-    /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode it.
+    /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode the value.
     /// - Parameter token: The near-cache token that was taken before the read began.
     func value(of found: FoundValue, _ key: HashedKey, token: NearStore.Token?) -> Value? {
         let box = found.object.flatMap { $0 as? NearBox<Value> }
@@ -256,7 +256,7 @@ extension Cache {
             value = box.value
         } else {
             do { value = try codec.decode(found.bytes) } catch {
-                // The object was just loaded in this process, so it can be returned even though no other reader could decode it.
+                // Decoding failed, but this process has just loaded the value and still has the original object, so return that object.
                 if let box { return box.value }
                 untyped.counters.add(.decodeFailures)
                 untyped.cluster.logger.debug(

@@ -1,5 +1,5 @@
 // Import all of Foundation, because programs written for the last release may use its members without importing it. The library itself uses
-// only FoundationEssentials, so a statically linked program that does the same is 40 MB smaller.
+// only FoundationEssentials, so a statically linked program that also avoids the rest is 40 MB smaller.
 public import Foundation
 
 /// A type that can be used as a cache key. It converts to and from a byte representation that is the same on all peers.

@@ -132,7 +132,8 @@ extension CachePeer {
             case .shutdown where cluster.lifecycle.isKilled: await transport.stop(isLeaving: false)
             case .shutdown: await leave(transport)
             case .duplicateID, .clockAhead:
-                // Operations wait from here on. Do not announce a leave, because it is final for the ID, which may be a duplicate.
+                // Make new operations wait for the restart. Do not announce a leave, because that would permanently retire an ID that
+                // another process may be using.
                 cluster.lifecycle.enter(.starting)
                 await transport.stop(isLeaving: false)
             }
@@ -156,8 +157,8 @@ extension CachePeer {
         return jobs + engine.plugins.all.map { plugin in { await plugin.run() } }
     }
 
-    /// Switches to a new ID and empties the store, because the other process may have written the old ID's keys. Operations in flight find
-    /// that this peer no longer owns their keys.
+    /// Switches to a new ID and empties the store, because another process with the old ID may have written this peer's keys. Operations in
+    /// flight find that this peer no longer owns their keys.
     private func takeNewID() throws {
         let old = cluster.me, new = makePeerID()
         let validated = try configuration.validated(me: new)
@@ -225,7 +226,7 @@ extension CachePeer {
 
     /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
     private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
-        // The outgoing migrations are not known until there is a placement without this peer.
+        // First wait for a placement that excludes this peer, because only then is it known which slots must be handed off.
         func isDone() -> Bool { cluster.routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers }
         func hasSuccessor() -> Bool { Self.mayHaveSuccessor(transport.view, others) }
         while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {

@@ -4,7 +4,7 @@ package import PeerCacheEngine
 extension CachePeer {
     package var eventLoopGroup: any EventLoopGroup { configuration.eventLoopGroup }
     package var logger: Logger { cluster.logger }
-    /// The maximum size of a value, in bytes.
+    /// The maximum size of a cached value, in bytes.
     package var valueBytesMax: Int { cluster.valueBytesMax }
     package var valueLimit: String { cluster.valueLimitDescription }
     /// The cluster's time, in milliseconds since 1970. Reading it takes a lock.

@@ -100,7 +100,7 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     public var invalidationsSent: UInt64
     /// The number of near-cache invalidations that this peer has received.
     public var invalidationsReceived: UInt64
-    /// The number of times that this peer detected a lost invalidation and stopped using its near-cache entries from that owner.
+    /// The number of times that this peer detected a lost invalidation and stopped using its near-cache entries from the sender.
     public var invalidationGaps: UInt64
     /// The number of keys that were invalidated in other near caches because this peer had no room to track who caches them.
     public var sharersDisplaced: UInt64
@@ -113,8 +113,8 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     public var slotsUnsettled: Int
     /// The number of slots that have moved away from this peer, but whose data it keeps until the new owner has fetched it.
     public var slotsOwed: Int
-    /// The number of slots in which another replica has missed a write and has not been notified yet. Once it is, they count towards that
-    /// replica's ``slotsUnsettled``.
+    /// The number of slots in which another replica has missed a write and has not been notified yet. After the notification, the slots
+    /// count towards that replica's ``slotsUnsettled``.
     public var slotsDirty: Int
     /// The number of slots for which this peer does not vote in strict caches yet.
     public var slotsSilent: Int

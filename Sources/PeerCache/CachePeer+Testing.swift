@@ -17,7 +17,7 @@ extension CachePeer {
         engine.store.adoptAll()
         engine.replicator.lease.holdForever()
         cluster.lifecycle.enter(.alone(isRun: false))
-        // A test may keep only a handle and release the peer, so this task keeps the engine running for as long as either exists.
+        // A test may release the peer and keep only a cache handle, so this task runs the engine until the peer and all handles are gone.
         cluster.tasks.start { [engine, weak usage] in
             var isInUse: Bool { usage != nil || !engine.caches.inUse.isEmpty }
             for plugin in engine.plugins.all { await plugin.start() }
@@ -32,7 +32,7 @@ extension CachePeer {
     /// A closure to call after advancing the clock. It expires entries and times out loads, and returns false if the peer is gone.
     package var clockWatcher: @Sendable () -> Bool {
         { [weak engine] in
-            // Near-cache entries expire by the system clock, so clear them. Using `suspect` on all slots would take 10 ms in a debug build.
+            // Near-cache entries expire by the system clock, so clear them. `markPossiblyStale` on all slots takes 10 ms in a debug build.
             engine?.coherence.near.removeAll()
             return engine?.tickLocally() != nil
         }

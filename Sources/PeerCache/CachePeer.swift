@@ -31,13 +31,12 @@ public final class CachePeer: Service, Sendable {
     let identity: Lock<Identity>
     /// The number of refused loads that has been logged for each cache, and the time of the last warning.
     let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
-    /// Generates a new peer ID.
     let makePeerID: @Sendable () -> PeerID
 
     /// The state that belongs to one peer ID. Each stream buffers one element, so repeated signals are coalesced until they are handled.
     struct Identity: Sendable {
         let transport: PeerTransport
-        /// Signals that other peers had declared this peer dead, and that it has refuted this.
+        /// Signals that other peers had declared this peer dead, and that this peer has since announced that it is alive.
         let refutations: AsyncStream<Void>
         /// Signals that another process uses this peer's ID.
         let duplicates: AsyncStream<Void>
@@ -238,7 +237,6 @@ public final class CachePeer: Service, Sendable {
 }
 
 extension PeerID {
-    /// Returns a random, nonzero 128-bit ID.
     static func random() -> PeerID {
         PeerID(high: .random(in: 1 ... .max), low: .random(in: .min ... .max))
     }

@@ -125,7 +125,7 @@ extension Settings {
                 throw Self.configurationError(
                     "\(displayName(missing)) is missing: TLS needs all four of " + names.map(displayName).joined(separator: ", "))
             }
-            // Later errors quote the paths, which would print the private key.
+            // Reject PEM data in place of a path. Later errors quote the paths, so they would print the private key.
             if let name = names.first(where: { text($0)?.contains("-----BEGIN") == true }) {
                 throw Self.configurationError("\(displayName(name)) contains PEM data; write the data to a file and give its path")
             }

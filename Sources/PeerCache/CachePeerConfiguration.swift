@@ -14,7 +14,7 @@ public struct CachePeerConfiguration: Sendable {
 
     /// The address to listen on. Defaults to 127.0.0.1, port 7600. Port 0 lets the system choose a port.
     public var bind = Endpoint(host: "127.0.0.1", port: 7600)
-    /// The number of following ports to try if `bind.port` is in use.
+    /// The number of consecutive ports after `bind.port` to try if that port is in use.
     var fallbackPortCount: UInt16 = 0
 
     /// The address at which other peers reach this one. It must not be a wildcard, and port 0 stands for the listening port. If nil, the
@@ -69,11 +69,11 @@ public struct CachePeerConfiguration: Sendable {
     /// How quickly an unresponsive peer is declared dead. A killed process is always detected within a second. Defaults to `.standard`.
     public var failureDetection = FailureDetection.standard
 
-    /// How long a peer that has lost contact with the majority of its cluster waits before it continues without those members, 0...24 h.
-    /// The time starts when the last of them has been declared dead. Defaults to 30 s.
+    /// How long a peer that has lost contact with the majority of its cluster waits before it continues without the lost members, 0...24 h.
+    /// The wait starts when the last of those members has been declared dead. Defaults to 30 s.
     ///
-    /// Until then, the peer accepts no writes and reports no misses for the keys that it owns, because the majority may be running behind a
-    /// network partition. It does not wait for members that have left or are known to have crashed.
+    /// While it waits, the peer accepts no writes and reports no misses for the keys that it owns, because the majority may be running
+    /// behind a network partition. The peer does not wait for members that have left or are known to have crashed.
     public var isolationTimeout: Duration = .seconds(30)
 
     /// How long a peer keeps serving requests after it announces a graceful shutdown, 0...5 min. Defaults to 500 ms.

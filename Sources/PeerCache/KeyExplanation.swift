@@ -12,7 +12,7 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var isOwnedHere: Bool
     /// The IDs of the key's replicas, starting with the owner.
     public var replicas: [String]
-    /// The ID of the first replica that responded, starting with the owner, or nil if none did. This report describes its store.
+    /// The ID of the replica whose store this report describes, or nil if none responded. Replicas are tried in order, owner first.
     public var answeredBy: String?
     /// Whether the responding peer has a value for the key.
     public var isHeld: Bool

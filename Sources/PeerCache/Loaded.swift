@@ -2,7 +2,7 @@
 public struct Loaded<Value: Sendable>: Sendable {
     let value: Value?
     let ttl: Duration?
-    /// If nil, an unchanged value keeps its tags.
+    /// The value's tags. If nil, a value that equals the old value keeps the old tags.
     let tags: [String]?
     let isStored: Bool
 

@@ -43,7 +43,7 @@ extension CachePolicy {
         if let seconds {
             freshMilliseconds = UInt64(seconds) * 1000
         } else {
-            // Do not cache a response with only `Expires`, because that header is mostly used to mark a response as already expired.
+            // Skip a response whose only lifetime is `Expires`, because that header is mostly used to mark a response as already expired.
             guard !needsExplicitLifetime, !fields.contains(.expires), let ttl = options.ttl else { return nil }
             freshMilliseconds = ttl.wholeMilliseconds
         }

@@ -44,7 +44,7 @@ extension ValueCodec<CachedResponse> {
             var bytes = ByteBuffer()
             switch cached {
             case .uncacheable: bytes.writeInteger(0 as UInt8)
-            // Older peers read only the first byte, so they treat this as `.uncacheable`.
+            // Older peers read only the first byte, so they decode `.tooLarge` as `.uncacheable`.
             case .tooLarge: bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
             case .varies(let variants):
                 bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.names.count))
@@ -52,7 +52,7 @@ extension ValueCodec<CachedResponse> {
             case .page(let page):
                 let policy = page.policy, staleIfError = policy.staleIfErrorMilliseconds
                 var fields = page.response.headers
-                // The scheme is stored as a `Connection` header because all versions drop that header when they decode a page.
+                // Store the scheme in a `Connection` header, because every version of PeerCache drops that header when it decodes a page.
                 fields[.connection] = page.scheme
                 bytes.reserveCapacity(page.body.readableBytes + 1024)
                 bytes.writeMultipleIntegers(2 as UInt8, policy.audience.rawValue, page.generatedAt)

@@ -57,7 +57,6 @@ struct CacheDirectives: Sendable, Hashable {
 }
 
 extension Substring {
-    /// The text without surrounding spaces and tabs.
     var trimmed: Substring {
         let isBlank = { (character: Character) in character == " " || character == "\t" }
         guard let last = lastIndex(where: { !isBlank($0) }) else { return "" }

@@ -100,7 +100,7 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     private func find(_ storageKeys: StorageKeys) async throws -> ByteCache.Entry? {
         var unreachableError: PeerCacheError?
-        // Check the hashed key again at the end, because the value may have moved there in the meantime.
+        // Check the hashed key twice, because a concurrent write may move the value from the plain key to the hashed key.
         for storageKey in [storageKeys.hashed, storageKeys.plain, storageKeys.hashed] {
             do {
                 if let entry = try await cache.get(storageKey) { return entry }
@@ -110,8 +110,8 @@ public struct PeerCachePersistDriver: PersistDriver {
         return nil
     }
 
-    /// Checks whether the alternative location of a key has a value before a write. That location is almost always empty, so it counts as
-    /// empty if no replica responds, and the write proceeds.
+    /// Returns whether a value exists under `storageKey`, the hashed or plain key that a write is not going to use. That key almost never
+    /// has a value, so if no replica responds, this returns false and the write proceeds.
     private func hasValue(_ storageKey: [UInt8]) async throws -> Bool {
         do { return try await cache.get(storageKey) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
@@ -128,9 +128,9 @@ public struct PeerCachePersistDriver: PersistDriver {
     }
 }
 
-/// The cache keys under which a value may be stored: the hash of its key, or the plain key, which earlier versions use. While any such
-/// version is in the cluster, new values use the plain key so that it can find them. Afterwards they use the hash. A value under its plain
-/// key stays valid, and moves to the hash with the next write that has an expiry. It never moves back, so two instances that notice the end
+/// The cache keys under which a value may be stored: the hash of its key, or the plain key, which earlier versions of PeerCache use.
+/// New values use the plain key while any member runs such a version, and the hashed key afterwards. A value under the plain key stays
+/// valid, and moves to the hashed key with the next write that has an expiry. Values never move back, so two instances that notice the end
 /// of the upgrade at different times cannot remove each other's writes.
 private struct StorageKeys {
     let hashed: [UInt8]

@@ -9,9 +9,9 @@ struct RequestDirectives {
     var hasCookie = false
     /// Whether the client demands a new response with `no-cache` or `max-age=0`, which browsers send on reload.
     var requiresRefresh = false
-    /// The scheme of the connection, followed by the schemes that proxies report. Responses are only shared between requests with the same
-    /// value, because a cached redirect to https would otherwise be sent to https clients as well. The proxies' headers do not replace
-    /// the connection's scheme, since a client can forge them.
+    /// The scheme of the connection, followed by the schemes that proxies report. Only requests with the same `scheme` share responses,
+    /// because a cached redirect to https would otherwise be sent to https clients as well. The connection's own scheme is always included,
+    /// because a client can forge the proxy headers.
     private(set) var scheme: String
     private var isConditional = false
 
@@ -71,7 +71,6 @@ extension String {
 }
 
 extension Substring {
-    /// The entity tag without the `W/` prefix of a weak tag.
     var withoutWeakPrefix: Substring { hasPrefix("W/") ? dropFirst(2) : self }
 }
 

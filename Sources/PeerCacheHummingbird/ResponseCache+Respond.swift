@@ -6,14 +6,14 @@ internal import PeerCache
 internal import PeerCacheCore
 
 extension ResponseCache {
-    /// How long the cache remembers that a URL has variants or is uncacheable. A cacheable response clears the uncacheable marker early.
-    /// Otherwise, requests for such a URL wait for each other once a day.
+    /// How long the cache keeps the marker that says that a URL has variants or is uncacheable. When the marker expires, concurrent
+    /// requests for the URL wait for each other once. A cacheable response clears an uncacheable marker early.
     private static let markerTTL = Duration.seconds(86_400)
-    /// How long bodies of unknown length are streamed after one was too large. Afterwards, the cache tries buffering again.
+    /// How long a URL's bodies of unknown length are streamed after one body was too large to cache. Afterwards, buffering is retried.
     private static let streamingMarkerTTL = Duration.seconds(3_600)
     /// How long a stale page is served after an error before the handler is retried.
     private static let pauseAfterError = Duration.seconds(2)
-    /// The most lookups per request, which covers the URL, its variant, and retries of both after a removal.
+    /// The most cache lookups per request. This allows for the URL, its variant, and retries of both after a removal.
     private static let lookupsMax = 6
 
     /// Serves a request from the cache, or from the handler on a miss.
@@ -29,7 +29,7 @@ extension ResponseCache {
                     cached = try await pages.get(key)
                 } else {
                     cached = try await pages.getOrLoad(key) { old in
-                        // Create this only on a miss, because copying its fields costs more than a cache hit.
+                        // Create the `Load` only on a miss, because copying its fields costs more than a cache hit.
                         var own = Load(cache: self, directives: directives, address: address, variants: variants, removed: removed)
                         defer { load = own }
                         return try await own.run(request, replacing: old, by: handler)
@@ -50,7 +50,8 @@ extension ResponseCache {
             if let own = load?.respond { return try own.get().forwarded(directives, pages.lastMiss(key)) }
             switch cached {
             case .page(let page) where !page.matchesScheme(of: directives):
-                // Give the URL one variant per scheme from now on, so that removing the URL still removes all of its pages.
+                // The cached page is for another scheme. Store one variant per scheme from now on, so that removing the URL removes them
+                // all.
                 let byScheme = Variants(names: [])
                 guard variants == nil, let variant = byScheme.key(address, request, directives),
                     (try? await pages.set(address, .varies(byScheme), ttl: Self.markerTTL)) != nil
@@ -65,7 +66,7 @@ extension ResponseCache {
                 } else if page.isUsable(now) {
                     return page.makeResponse(to: request, directives, now: now)
                 } else {
-                    // The page is too stale, and the request that regenerates it is about to remove it.
+                    // The page is too stale to serve. The request that is regenerating it will remove it shortly, so wait and look again.
                     try await Task.sleep(for: .milliseconds(5))
                 }
             case .varies(let found):
@@ -79,7 +80,7 @@ extension ResponseCache {
         return try await handler(request)
     }
 
-    /// Calls the handler directly. If the response is cacheable, it clears the URL's marker so that the next request can cache one.
+    /// Calls the handler directly. If the response is cacheable, clears the URL's uncacheable marker so that the next response is cached.
     /// - Parameter isLong: Whether to assume that a body of unknown length is too large.
     private func bypass(
         _ request: Request, _ directives: RequestDirectives, _ key: String, isLong: Bool = false,
@@ -87,7 +88,7 @@ extension ResponseCache {
     ) async throws -> Response {
         let response = try await handler(request).bypassed, length = response.body.contentLength ?? (isLong ? .max : 0)
         guard !directives.isHead, length <= bodyBytesMax, CachePolicy(response, to: directives, options) != nil else { return response }
-        // Another request may have cached a page in the meantime.
+        // Remove only the marker. Another request may have replaced it with a page in the meantime.
         if case .page? = try? await pages.get(key) { return response }
         try? await pages.remove(key)
         return response
@@ -100,8 +101,8 @@ extension ResponseCache {
         let address: String
         /// The variants from which the key is derived, or nil if the key is the URL itself.
         let variants: Variants?
-        /// A stale page that may only be served instead of an error. It is removed from the cache before the handler runs, so that other
-        /// requests wait for the new page.
+        /// A stale page that may only be served instead of an error. The page was removed from the cache before the handler ran, so that
+        /// other requests wait for the new page.
         var removed: Page?
         /// The handler's response to this particular request.
         var respond: Result<Response, any Error>?
@@ -114,7 +115,7 @@ extension ResponseCache {
             if let stalePage, !stalePage.isUsable(cache.now) {
                 try await cache.pages.remove(key(request))
                 removed = stalePage
-                // Give up the load without reporting a failure. The caller then retries.
+                // Give up the load without reporting a failure. `respond` then retries, now that the stale page is gone.
                 throw CancellationError()
             }
             let startedAt = cache.now
@@ -135,7 +136,7 @@ extension ResponseCache {
 
         private func key(_ request: Request) -> String { variants?.key(address, request, directives) ?? address }
 
-        /// Returns the marker that sends waiting requests, and later ones if it is stored, straight to the handler.
+        /// Returns a marker that sends the waiting requests straight to the handler. If `isStored` is true, later requests follow it too.
         private func uncacheableMarker(isStored: Bool = true) -> Loaded<CachedResponse> {
             Loaded(.uncacheable, ttl: ResponseCache.markerTTL, isStored: isStored)
         }

@@ -33,7 +33,7 @@ public struct ResponseCache: Sendable {
         self.options = options
         self.bodyBytesMax = max(0, min(bodyBytesMax, peer.valueBytesMax))
         var options = options
-        // Each page has its own time to live.
+        // Disable the cache's default time to live, because each page is stored with its own.
         options.ttl = nil
         if options.staleFor > .zero, options.softTimeout == nil { options.softTimeout = .zero }
         options.memoryMax = options.memoryMax ?? .bytes(max(1 << 20, peer.snapshot().storeBytesMax / 2))
@@ -73,8 +73,8 @@ public struct ResponseCache: Sendable {
     /// The cluster's time, in milliseconds since 1970.
     var now: UInt64 { peer.clusterMilliseconds }
 
-    /// Returns the cache key for a URL, or nil if it cannot be cached. The separator is a newline, which no host or path contains, so the
-    /// key cannot collide with that of another URL or with the keys of older peers, which use no separator.
+    /// Returns the cache key for a URL, or nil if the URL cannot be cached. Host and path are separated by a newline, which neither can
+    /// contain. The key therefore cannot collide with another URL's key, or with the keys of older peers, which use no separator.
     static func key(_ host: String, _ path: String) -> String? {
         // Lowercase only ASCII, because `lowercased()` turns the Kelvin sign into "k", which would name a different host.
         let isUpper = { (byte: UInt8) in UInt8(ascii: "A")...UInt8(ascii: "Z") ~= byte }

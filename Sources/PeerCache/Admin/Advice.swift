@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 internal import PeerCacheAdmin
 
 extension CachePeerConfiguration {
-    /// A recommendation to change a setting, based on the running cluster. The admin page shows it first, and one peer logs it once.
+    /// A recommendation to change a setting, based on the running cluster. It appears at the top of the admin page and is logged once.
     public enum Advice: String, Sendable, Hashable, Codable, CaseIterable {
         /// For ten minutes, reads of a cache have been slower on average than calling its loader directly.
         case uselessCache
@@ -18,7 +18,7 @@ extension CachePeerConfiguration {
 }
 
 extension CachePeer {
-    /// Logs each piece of advice once. Only the owner of the first slot does this, on behalf of the whole cluster.
+    /// Logs each piece of advice once. Only the peer that owns the first slot logs advice, on behalf of the whole cluster.
     func logAdvice() {
         guard let first = Slot(index: 0), cluster.routing.placement.owner(of: first) == cluster.me else { return }
         cluster.tasks.start {

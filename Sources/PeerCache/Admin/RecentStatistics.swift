@@ -34,7 +34,8 @@ final class RecentStatistics: Sendable {
         var samples: [Sample] = []
         var readTrend: [UInt64] = []
         var loadTrend: [UInt64] = []
-        /// The time since which loads have been failing, by cache index. A ten-second interval in which all loads succeed resets it.
+        /// The time at which loads began to fail, by cache index. The entry is cleared after a ten-second interval in which all loads
+        /// succeed.
         var failingSince: [Int: Int64] = [:]
         /// The time since which reads have been slower than loads in every one-minute window, by cache index.
         var slowerThanLoaderSince: [Int: Int64] = [:]
@@ -160,8 +161,8 @@ final class RecentStatistics: Sendable {
     }
 
     private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
-        // At a steady rate, a count with a half-life of 30 s equals the reads of 30 s / ln 2 = 43.3 s. A peer that started more recently
-        // has counted for a shorter time.
+        // Find the period that the hot-key counts cover. They decay with a half-life of 30 s, so at a steady rate a count equals the reads
+        // of 30 s / ln 2 = 43.3 s. The period is shorter if the peer started more recently than that.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
         return hotKeys.top(20).compactMap { key, share, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
@@ -268,7 +269,7 @@ extension PeerStatus.LoadFailure {
         let text =
             switch error {
             case is CancellationError: "cancelled after loadTimeout (\(options.loadTimeout)), or because no caller was still waiting"
-            // The error's description could contain a secret key.
+            // Show only the error's type, because its description could contain a secret key.
             case _ where cache.keysAreSecret: "\(type(of: error))"
             default: "\(error)"
             }

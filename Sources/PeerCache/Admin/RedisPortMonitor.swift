@@ -1,9 +1,9 @@
 internal import PeerCacheEngine
 internal import PeerCacheAdmin
 
-/// The counters of one Redis port. `PeerCacheRedis` supplies them, because this module cannot depend on it.
+/// The counters of one Redis port. `PeerCacheRedis` supplies the values, because this module cannot depend on that module.
 package struct RedisPortCounters: Sendable {
-    /// The number of open client connections.
+    /// The number of client connections that are open.
     package var clients: Int
     package var clientsMax: Int
     /// The number of commands received since the port opened.

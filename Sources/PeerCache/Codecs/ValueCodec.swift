@@ -112,7 +112,7 @@ extension CodingStack {
         json.withUnsafeReadableBytes { bytes in
             var depth = 0, deepest = 0, isInString = false, isEscaped = false
             for byte in bytes {
-                // `JSONDecoder` also accepts UTF-16 and UTF-32, which this scan cannot follow. Only those contain zero bytes.
+                // A zero byte means UTF-16 or UTF-32, which `JSONDecoder` accepts but this scan cannot parse, so assume the maximum depth.
                 if byte == 0 { return .max }
                 if isInString {
                     isInString = isEscaped || byte != UInt8(ascii: "\"")

@@ -1,4 +1,4 @@
-/// Detects value types with reference semantics, where one reader could mutate a cached value that another reader shares.
+/// Detects cached types with reference semantics, which would let one reader mutate a value that another reader shares.
 enum ValueType {
     /// Returns whether a type is a class or actor, or an optional or collection of one. Structures with reference properties are not
     /// detected, because that would also match `String` and `Data`.

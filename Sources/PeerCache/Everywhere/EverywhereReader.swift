@@ -1,9 +1,9 @@
 internal import PeerCacheEngine
 
-/// Gives ``Everywhere`` access to the current object through raw pointers, so that reads touch no reference count that threads share.
+/// Gives ``Everywhere`` access to the current object through raw pointers, so that reads avoid contention on shared reference counts.
 ///
 /// `@unchecked Sendable` is safe because the pointees are thread-safe and live as long as the ``EverywhereValue``, which retains the near
-/// store. The user of a reader must keep that value alive.
+/// store. Code that uses a reader must keep the ``EverywhereValue`` alive.
 @usableFromInline
 struct EverywhereReader: @unchecked Sendable {  // See above for why this is safe.
     typealias ObjectPointer = UnsafeMutablePointer<Atomic<UnsafeRawPointer>>

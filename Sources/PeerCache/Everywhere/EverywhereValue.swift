@@ -15,16 +15,17 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var machine: EverywhereMachine
         /// The newest known value, which this instance sends to other instances.
         var latest: Content?
-        /// The ``ValueSchema`` fingerprint of `held` on the instance that loaded it.
+        /// The ``ValueSchema`` fingerprint of `latest` on the instance that loaded it.
         var loadedSchema: UInt64 = 0
-        /// The number and the error of the last failed load.
+        /// The sequence number and the error of the last failed load.
         var failure: (number: UInt64, error: any Error)?
         var hasFailed = false
         /// The tasks of the running loads, by load number.
         var tasks: [UInt64: UInt64] = [:]
-        /// The number of callers that need the first value even though the peer has not found its cluster.
+        /// The number of callers that have stopped waiting for this peer to join its cluster, and need the first value to be loaded now.
         var urgentWaiters = 0
-        /// The monotonic time, in nanoseconds, at which readers without a value get the incomplete one instead of awaiting the local load.
+        /// The monotonic time, in nanoseconds, at which to stop waiting for the first local load. Readers then get the value from another
+        /// version of the application, which may lack some properties.
         var fallbackAt: Int64?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
@@ -146,7 +147,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
     }
 
-    /// Serves another version's incomplete value if the local load hangs, because that is better than the initial value.
+    /// If the first local load hangs, serves the value from another version of the application. That value may lack some properties, but is
+    /// better than the initial value.
     private func fallBackIfLocalLoadHangs() {
         let old: UnsafeRawPointer? = state.withLock { state in
             guard state.machine.visibleStamp == .zero, state.machine.latestStamp > .zero, let latest = state.latest else {
@@ -177,8 +179,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         // Start the task under the lock, so that it cannot finish before it is registered.
         let isStarted = state.withLock { state in
             state.tasks[number] = loaders.start { [self] in
-                // Take the stamp inside the task, because the task may start late and an earlier stamp would lose to an older load. The
-                // stamp exceeds the current one, so that the result replaces the current value.
+                // Take the stamp inside the task, because the task may start late, and with an earlier stamp its result would lose to older
+                // data. The new stamp exceeds the current value's stamp, so that the result replaces that value.
                 let localStamp = self.state.withLock { $0.machine.latestStamp }
                 let stamp = cluster.mint(above: localStamp)
                 do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
@@ -191,7 +193,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     private func loaded(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
-        // Finish the load and store its result under one lock. Otherwise a concurrent step would see that the old value needs a refresh.
+        // Finish the load and store its result under one lock. Otherwise a concurrent `step()` would start another refresh of the old
+        // value.
         let (hadFailed, old): (Bool, UnsafeRawPointer?) = state.withLock { state in
             state.tasks[number] = nil
             let outcome = state.machine.loaded(number, under: stamp, now: cluster.clock.now())
@@ -217,7 +220,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         step()
     }
 
-    /// Falls back to another version's value if readers have none yet, and logs the first of a series of failures.
+    /// Logs the first of a series of load failures. If readers have no loaded value yet, serves one from another application version.
     private func handleFailure() {
         retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.latest.map { publish($0.object) } : nil })
         let error: (any Error)? = state.withLock { state in
@@ -257,7 +260,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         case .everywhere(let bytes, let stamp, let schema):
             guard cluster.clock.accepts(stamp) else { return .none }
             guard let content = try? decode(bytes) else { return incompatible(with: other) }
-            // Earlier versions of PeerCache send no fingerprint, so their values count as incomplete if the type has any properties.
+            // Earlier versions of PeerCache send no fingerprint, so their values are assumed to lack properties if the type has any.
             retire(state.withLock { adopt(content, stamp, schema: schema, &$0) })
             if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
                 cluster.logger.notice(
@@ -296,7 +299,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         callers.start(reply) {
             if await self.compare(with: reply.connection.peer) == .incompatible { return reply.reject(.incompatible) }
             if !self.replyToComparison(stamp, digest, reply) { reply.reject(.timedOut) }
-            // Starts the local load at once if the new value needs one.
+            // If the fetched value requires a local load, start that load now.
             self.step()
         }
     }
@@ -359,7 +362,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
         try await cluster.lifecycle.waitUntilStarted()
-        // If clocks differ, a value with a later stamp may have been loaded earlier. A second load gets a stamp above that one.
+        // If another instance's value supersedes this load, load again with a higher stamp. With clock skew, the other value may have been
+        // loaded earlier despite its later stamp.
         var confirmationTime = Self.confirmNanoseconds
         if try await loadClusterWide(within: &confirmationTime) { _ = try await loadClusterWide(within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
@@ -388,7 +392,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
         defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
-        // Also wait for the peer to join. While it is still searching, it does not know the instances that lack the value.
+        // Also wait until this peer has joined its cluster, because only then does it know which instances need the value.
         let isEverywhere = await changes.wait(until: deadline) {
             isStopped() || cluster.lifecycle.isRunning && state.withLock { $0.machine.isEverywhere(number) }
         }

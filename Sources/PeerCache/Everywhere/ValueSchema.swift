@@ -2,13 +2,13 @@ internal import PeerCacheEngine
 
 /// Computes a fingerprint of the stored properties in a value, at any depth.
 ///
-/// If a deploy adds an optional property, the new version decodes the old version's values without an error, and the property is nil.
-/// The encoded bytes do not show that, so the instance that loads an ``Everywhere`` value sends this fingerprint with it. Both sides
-/// compute it from the decoded bytes, so it differs only if their types do.
+/// If a deploy adds an optional property, the new version decodes the old version's values without an error, and the property is nil. To
+/// reveal such incomplete values, the instance that loads an ``Everywhere`` value sends this fingerprint with it. The sender and the
+/// receiver both compute the fingerprint from the decoded value, so the results differ only if their types differ.
 struct ValueSchema {
     /// The hashes of the properties seen so far, each in the form "Type.property".
     private var properties: Set<UInt64> = []
-    /// Types for which another value cannot reveal more properties. Skipping them keeps the cost low for large collections.
+    /// The types whose properties have all been seen, at any depth. Skipping their other values keeps large collections cheap.
     private var exhaustedTypes: Set<ObjectIdentifier> = []
     /// The types whose properties are in `properties`.
     private var recordedTypes: Set<ObjectIdentifier> = []
@@ -35,14 +35,14 @@ struct ValueSchema {
         case .optional, .collection, .set, .dictionary:
             isExhausted = mirror.children.contains { visit($0.value, depth: depth + 1) }
         case .enum:
-            // Other cases may have other associated values, unless the enum has raw values.
+            // The enum's other cases may have different associated values, so only an enum with raw values counts as fully seen.
             for child in mirror.children { _ = visit(child.value, depth: depth + 1) }
             isExhausted = value is any RawRepresentable
         case .class:
             let object = value as AnyObject
             guard objects.updateValue(object, forKey: ObjectIdentifier(object)) == nil else { return false }
             for level in sequence(first: mirror, next: \.superclassMirror) { _ = visitProperties(of: level, depth: depth) }
-            isExhausted = false  // Another object may be of a subclass.
+            isExhausted = false  // Keep visiting objects of this type, because they may belong to a subclass.
         default: isExhausted = visitProperties(of: mirror, depth: depth)
         }
         if isExhausted { exhaustedTypes.insert(type) }
@@ -51,7 +51,7 @@ struct ValueSchema {
 
     private mutating func visitProperties(of mirror: Mirror, depth: Int) -> Bool {
         if recordedTypes.insert(ObjectIdentifier(mirror.subjectType)).inserted {
-            // The internals of Foundation's types are not encoded, and they differ between toolchains.
+            // Skip Foundation's types, because their internal properties are not encoded and differ between toolchains.
             let module = String(reflecting: mirror.subjectType).prefix { $0 != "." }
             if module == "Foundation" || module == "FoundationEssentials" { return true }
             let labels = mirror.children.compactMap(\.label)

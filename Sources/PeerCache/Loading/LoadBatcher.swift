@@ -2,8 +2,8 @@ internal import PeerCacheEngine
 
 /// Combines single-key loads into calls to a batch loader. A batch starts when it is full or no key has been added for a millisecond.
 ///
-/// Each key still has its own load and lease, so a removal invalidates only that key's result. Strings that Swift compares as equal can be
-/// different keys. They are loaded in separate calls, because the loader's dictionary can hold only one of them.
+/// Each key still has its own load and lease, so a removal invalidates only that key's result. Two strings that are equal in Swift but
+/// differ in their bytes are different keys. They are loaded in separate calls, because the loader's dictionary cannot hold both.
 final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     typealias Loader = @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
     private typealias Waiter = CheckedContinuation<Loaded<Value>?, any Error>
@@ -26,8 +26,8 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
     private struct State {
         var batches: [UInt64: Batch] = [:]
-        /// The batch that still accepts keys, for each origin. If a loader's reads were batched with new requests, it would
-        /// also wait for the reads of that batch, and under steady traffic the chain would never end.
+        /// The batch that still accepts keys, for each origin. Reads made inside a loader must not share a batch with new requests. The
+        /// loader would then also wait for the reads that those requests make, and under steady traffic it would never finish.
         var openBatches: [Origin: UInt64] = [:]
         var last: UInt64 = 0
 
@@ -43,7 +43,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     private let loader: Loader
 
     private static var pause: Duration { .milliseconds(1) }
-    /// The maximum number of pauses for one batch, which bounds its delay while keys keep arriving.
+    /// The maximum number of times that a batch pauses for more keys. This bounds the batch's delay while keys keep arriving.
     private static var pausesMax: Int { 10 }
 
     /// - Parameter countMax: The maximum number of keys per loader call.
@@ -86,7 +86,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         if !isStarted { waiter.resume(returning: nil) }
     }
 
-    /// Removes a cancelled waiter, and cancels the batch if that was its last one.
+    /// Removes a cancelled waiter, and cancels its batch if no other waiter remains.
     private func cancelWaiter(_ id: UInt64, origin: Origin) {
         let (waiter, task): (Waiter?, UInt64?) = state.withLock { state in
             guard let batch = state.batches.first(where: { $0.value.waiters[id] != nil })?.key else { return (nil, nil) }

@@ -25,7 +25,8 @@ struct PreviousValue<Value: Sendable> {
         (self.value, self.found) = (value, found)
     }
 
-    /// Returns the old tags if `bytes` encodes the same value. The old value is re-encoded because decoding can reorder a set's elements.
+    /// Returns the old value's tags if `bytes` encodes an equal value, and no tags otherwise. `bytes` is also compared with a new encoding
+    /// of the old value, because decoding can reorder a set's elements.
     func tags(of bytes: ByteBuffer, _ codec: ValueCodec<Value>) -> ValueTags {
         !found.tags.isEmpty && (bytes == found.bytes || (try? codec.encode(value)) == bytes) ? found.tags : .empty
     }

@@ -27,7 +27,7 @@ extension ByteCache {
         } catch let error as any CodedError { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    /// Waits for the transactions that are writing keys of a strict cache. In other caches the owner delays the read itself.
+    /// Waits for the transactions that are writing the keys, if the cache is strict. In other caches, the key's owner delays the read.
     package func waitToRead(_ keys: [[UInt8]]) async throws {
         let untyped = cache
         guard let voters = VoterLocks(untyped) else { return }
@@ -42,7 +42,8 @@ extension ByteCache {
             let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
             return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
         }
-        // Three short attempts outlast the lease of a stalled peer. One long attempt would get a long lease itself.
+        // Make up to three short attempts, which together outlast a lock held by a stalled peer. A single long attempt would give this
+        // caller's own lock a long lease.
         var locked: LockedKeys?
         for attemptsLeft in (0..<3).reversed() where locked == nil {
             do { locked = try await attempt() } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
@@ -64,17 +65,17 @@ extension ByteCache {
         try await Deadline.limit(to: deadline, body)
     }
 
-    /// The cluster's time. A write gets a later stamp if its owner has received any request that was sent after this call.
+    /// The cluster's current time. Once an owner has received a request sent after this call, its writes get later stamps.
     package var now: Stamp { Stamp(clock: cache.cluster.clock.reading(), origin: .max) }
 
-    /// Whether reads of the keys that began after `stamp`, and have finished, form a consistent snapshot.
+    /// Returns whether the keys are unchanged since `stamp`. If so, completed reads that began after `stamp` form a consistent snapshot.
     ///
-    /// An owner that is unreachable or runs a version without locks is not asked, because its keys cannot be locked either. The answer is
+    /// Owners that are unreachable or run a version without locks are skipped, because locking their keys would fail too. The result is
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
         guard untyped.votes == nil, await validate(keys.map(untyped.key), since: stamp, untyped) else { return false }
-        // An owner that has just left cannot be asked, and a replica may have answered the read in its place.
+        // Also require an unchanged placement. If an owner has just left, it was not checked, and a replica may have served the read.
         return !untyped.writes.gate.hasChanged(since: stamp)
     }
 
@@ -90,7 +91,8 @@ extension ByteCache {
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
-                        // The command's deadline does not apply, because an owner that times out is assumed to have failed.
+                        // Allow a full request timeout regardless of the command's deadline, because an owner that times out is assumed to
+                        // have failed.
                         let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
                         let message = untyped.message(.validate(since: stamp), body: batch.encoded)
                         switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {

@@ -5,7 +5,6 @@ struct KeyBatch: Sendable {
     private static let bytesMax = 128 << 10
 
     private(set) var keys: [HashedKey] = []
-    /// The keys, encoded as ``WireKeys``.
     private(set) var encoded: [UInt8] = []
 
     init(prefixOf candidates: ArraySlice<HashedKey>) {

@@ -17,7 +17,7 @@ struct LockServer: Plugin {
                 withValues: wantsValues, request)
         case .unlock(let token):
             guard let (request, keys) = accept(message, isForOwner: false, isStrict: nil) else { break }
-            // The task of an earlier lock request may not have reached these keys yet, and nothing would release them afterwards.
+            // Abort the transaction's pending lock requests. Otherwise one could lock these keys later, and nothing would release them.
             request.cache.updateQueue.abortRequests(of: token)
             for key in keys { request.cache.updateQueue.release(key.bytes, token) }
             message.reply.send(.ok)
@@ -30,8 +30,8 @@ struct LockServer: Plugin {
         return true
     }
 
-    /// Decodes the keys of a request, or refuses it and returns nil.
-    /// - Parameter isStrict: The kind of cache that the caller expects. The peers disagree on it during a deploy that changes it.
+    /// Decodes the keys of a request, or refuses the request and returns nil.
+    /// - Parameter isStrict: Whether the caller expects a strict cache. Peers can disagree during a deploy that changes the cache's kind.
     private func accept(_ message: IncomingMessage, isForOwner: Bool, isStrict: Bool?) -> (CacheRequest, [HashedKey])? {
         guard let request = callers.accept(message, isForOwner: isForOwner) else { return nil }
         let isExpected = isStrict != (request.cache.votes == nil)
@@ -66,7 +66,8 @@ struct LockServer: Plugin {
         if !isStarted { queue.endRequest(of: token) }
     }
 
-    /// Serves a request from ``VoterLocks``, regardless of this peer's placement. A request without a token only waits until it may read.
+    /// Serves a request from ``VoterLocks``, regardless of this peer's placement. A request without a lock token takes no lock, and only
+    /// waits until the keys may be read.
     private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
         let queue = request.cache.updateQueue, reply = request.reply
         guard lock.token == 0 else {

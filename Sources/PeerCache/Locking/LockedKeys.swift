@@ -38,8 +38,8 @@ package struct LockedKeys: Sendable {
     /// placement change may be waiting for them.
     private struct Refused: Error {}
 
-    /// How long after the deadline of ``ByteCache/lock(_:_:valueBytesMax:until:)`` a caller may still begin to write. The rest of the lease is
-    /// left for the writes.
+    /// How long after the deadline of ``ByteCache/lock(_:_:valueBytesMax:until:)`` a caller may still begin to write. The rest of the
+    /// lock's lease is reserved for completing the writes.
     package static let commitNanosecondsMax = KeyLock.graceNanoseconds / 2
 
     package private(set) var entries: [[UInt8]: Entry] = [:]
@@ -51,7 +51,7 @@ package struct LockedKeys: Sendable {
     private let start: (nanoseconds: Int64, stamp: Stamp)
     private var cluster: Cluster { cache.cluster }
 
-    /// Whether a ``PlacementGate`` may have expired a lock early. The values may then not be a snapshot, so the caller must not use them.
+    /// Whether a ``PlacementGate`` may have expired a lock early. If so, the values may be inconsistent and the caller must discard them.
     package var mayHaveExpiredEarly: Bool {
         guard lock.token != 0, cache.votes == nil else { return false }
         let gate = cache.writes.gate, timeout = gate.timeouts.withLock { $0.idle }
@@ -150,7 +150,7 @@ package struct LockedKeys: Sendable {
             }
             return found
         }
-        // Other commands may have written the keys if the reads have outlasted the lease.
+        // Fail if the lock's lease expired during the reads, because other commands may have written the keys since.
         guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else { throw timedOut }
         let now = cluster.now
         for case (let index, let found?) in values {
@@ -206,7 +206,7 @@ package struct LockedKeys: Sendable {
     package func countReads() { for (key, entry) in entries { cache.count(cache.key(key), entry.source) } }
 
     /// Releases the remaining locks without waiting for a reply, because a lock also ends when its lease expires or its connection closes.
-    /// - Parameter storedHash: The keys to leave locked, because their writes will release them.
+    /// - Parameter retained: The keys to leave locked. Each of them is unlocked when it is written.
     package func release(except retained: Set<[UInt8]> = []) {
         for (owner, keys) in requested { release(keys.subtracting(retained).map(cache.key), at: owner) }
     }
@@ -253,17 +253,18 @@ package struct LockedKeys: Sendable {
 
     /// Writes a key whose lock was lost, as a compare-and-set.
     ///
-    /// This can wait for a takeover, which waits for the locks at other peers. So call it only after writing all keys that are still locked.
+    /// Call this only after writing all keys that are still locked, because it can wait for a takeover that is waiting for those locks.
     /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
     package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
         guard let entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.cached != nil) else {
             return
         }
         func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
-            // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
+            // Compare only stamps. Finding the new bytes, or a missing key after a removal, does not prove that the unacknowledged
+            // `writeIfLocked` was applied, because another client may have made the same change.
             if found?.stamp == entry.cached?.stamp { return (.write(content, preserving: preserved), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
-            // If the new value was to inherit the old one's expiry, it has expired too and is not written.
+            // The old value has expired. A new value that inherits its expiry would be expired too, so such a value is not written.
             return (preserved.isEmpty ? .write(content) : .keep, true)
         }
         if try await Deadline.limit(to: writeDeadline, { try await PeerCacheError.converting { try await cache.change(bytes, decide) } }) {
@@ -287,7 +288,7 @@ package struct LockedKeys: Sendable {
     private func hasExpired(_ entry: Entry) -> Bool {
         guard let ttl = entry.cached?.ttl else { return false }
         let elapsed = Int64(cluster.milliseconds) - Int64(entry.readAt.milliseconds)
-        // The time to live was measured at the owner, slightly before `readAt`.
+        // Add one clock tick (64 ms) as a margin, because the owner measured the time to live slightly before `readAt`.
         return Duration.milliseconds(elapsed + Int64(Tick.milliseconds)) >= ttl
     }
 

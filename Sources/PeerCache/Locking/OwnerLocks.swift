@@ -6,15 +6,15 @@ struct OwnerLocks {
 
     private var cluster: Cluster { cache.cluster }
 
-    /// Locks keys in the given order and reads them.
+    /// Locks keys in the given order and reads them. Stops early if a key cannot be locked in time, if a placement change is pending, or
+    /// once the result fills one reply.
     /// - Parameters:
     ///   - lock: The lock to take, or nil to read the keys without locking them.
     ///   - byteCount: Returns the number of bytes that a value adds to the result.
-    /// - Returns: The state of a prefix of the keys, which is empty unless this peer serves all of them. The prefix ends at a key that
-    ///   cannot be locked in time or before a placement change, or when the result fills one reply.
+    /// - Returns: The states of the keys that were read. The result is empty unless this peer serves all of `keys`.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [VersionedValue] {
         var values: [VersionedValue] = [], bytes = 0
-        // Request every slot that is still being taken over, so that the caller does not have to restart once per slot.
+        // Check all keys up front. This requests every slot that is still being taken over, so the caller need not retry once per slot.
         let routing = cluster.routing
         guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
         for key in keys {
@@ -39,7 +39,7 @@ struct OwnerLocks {
 
     /// Whether this peer serves the key, no transaction is about to write it, and it has not been written since `stamp`.
     func isUnchanged(_ key: HashedKey, since stamp: Stamp) -> Bool {
-        // The lock is checked first, because a transaction releases it after its write.
+        // Check the lock before the stamp, because a transaction writes the key first and releases the lock afterwards.
         cache.replicator.isServing(key.hash) && !cache.updateQueue.blocksRead(of: key.bytes) && cache.knownStamp(key) <= stamp
     }
 }

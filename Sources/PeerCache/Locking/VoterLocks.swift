@@ -5,7 +5,7 @@ internal import PeerCacheEngine
 /// A key is locked at every reachable voter. Every read or write quorum overlaps every write quorum, so two conflicting commands share at
 /// least one voter, even if another is down or has just been replaced. The locks carry no data, and the quorum protocol ignores them.
 struct VoterLocks: Sendable {
-    /// The minimum number of peers at which a key is locked. With fewer, two simultaneous joins could replace all of them.
+    /// The minimum number of peers at which a key is locked. With fewer, two peers that join at once could replace all of the lock holders.
     private static let votersMin = 3
     /// How long a read waits for a voter. This is longer than the lease of an ordinary transaction.
     private static let readTimeout = RequestTimeout(.seconds(6))
@@ -54,11 +54,11 @@ struct VoterLocks: Sendable {
         return true
     }
 
-    /// Waits for the transactions that are writing the keys, so that a following read cannot see one that is only partly written.
+    /// Waits for the transactions that are writing the keys, so that a following read cannot see a partly applied transaction.
     ///
-    /// A transaction holds its locks at all reachable voters, so a majority of the answers is enough, and a stalled voter causes no delay.
+    /// A transaction holds its locks at all reachable voters, so answers from a majority are enough, and a stalled voter causes no delay.
     func waitToRead(_ keys: [HashedKey]) async {
-        // A repeated key would count the answer of one voter twice.
+        // Remove duplicate keys, because they would count one voter's answer twice.
         let keys = Set(keys.map(\.bytes)).map(cache.key), routing = cluster.routing
         var pendingResponses: [[UInt8]: Int] = [:]
         for key in keys { pendingResponses[key.bytes] = max(voters(of: key, routing).count / 2 + 1, scheme.readFrom) }

@@ -257,7 +257,7 @@ extension Metric {
         Metric(name: name, kind: .counter, help: help, source: .read { [MetricSample($0.labels, nil, .count(read($0)))] })
     }
 
-    /// The maximum number of peers for which per-peer series are reported, because their total across the cluster grows quadratically.
+    /// The most peers for which per-peer series are reported. The number of such series grows quadratically with the cluster's size.
     private static let linksMax = 32
 
     private static func link(_ name: String, _ help: String, _ read: @escaping @Sendable (LinkTraffic) -> MetricSample.Value) -> Metric {

@@ -18,7 +18,6 @@ struct Metric: Sendable {
 
     let name: String
     let kind: Kind
-    /// A one-line description.
     let help: String
     /// The name of the label that this metric has in addition to `cluster` and `cache`.
     var label: String?
@@ -40,7 +39,6 @@ struct Metric: Sendable {
     }
 }
 
-/// One value of a metric.
 struct MetricSample: Sendable {
     enum Value: Sendable {
         case count(UInt64)

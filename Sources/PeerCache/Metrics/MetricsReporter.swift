@@ -17,7 +17,6 @@ final class MetricsReporter: Sendable {
     private struct State {
         var handlers: [Key: (handler: Handler, round: UInt64)] = [:]
         var round: UInt64 = 0
-        /// The number of histograms being reported.
         var timers = 0
     }
     /// The most durations to report per second, in total and per histogram, because backends such as StatsD send a packet for each.
@@ -42,8 +41,8 @@ final class MetricsReporter: Sendable {
 
     private typealias Sample = (index: Int, metric: Metric, sample: MetricSample)
 
-    /// Reads all samples. Call this before taking the reporter's lock to avoid a deadlock, because a cache registration holds a lock that
-    /// some samples need while it waits for the reporter's lock.
+    /// Reads all samples. Call this before taking the reporter's lock. Otherwise it can deadlock with a cache registration, which waits for
+    /// the reporter's lock while holding a lock that some samples need.
     private static func samples(_ source: PeerStatistics) -> [Sample] {
         Metric.all.enumerated().flatMap { index, metric -> [Sample] in
             if metric.isProcessMetric || metric.name == Metric.loadDuration { return [] }
@@ -66,8 +65,8 @@ final class MetricsReporter: Sendable {
         state.withLock { state in
             state.round += 1
             for (index, metric, sample) in samples { report(index, metric, sample, &state) }
-            // Destroy the series of departed peers, which would otherwise accumulate with every deploy. Wait one extra round, because a new
-            // cache may have been announced after `source` was captured.
+            // Destroy the series of departed peers, which would otherwise accumulate with every deploy. Keep a series for one extra report,
+            // because it may belong to a cache that was registered after the statistics were captured.
             for (key, entry) in state.handlers where entry.round + 1 < state.round {
                 entry.handler.destroy()
                 state.handlers[key] = nil

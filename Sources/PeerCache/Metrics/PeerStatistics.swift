@@ -8,7 +8,6 @@ internal import PeerCacheQuorum
 struct PeerStatistics: Sendable {
     let labels: MetricLabels
     let routing: Routing
-    /// The reasons why the peer is not ready.
     let reasons: [String]
     let caches: [UntypedCache]
     let memory: StoreStatistics
@@ -26,7 +25,7 @@ struct PeerStatistics: Sendable {
     let calls: StripedHistograms<CallKind>
     let loopDelays: HistogramReading
     var hitRatios: HitRatios?
-    /// Only the metrics page sets this.
+    /// The process's resource usage. It is set only for the metrics page.
     var process: ProcessStatistics?
 }
 

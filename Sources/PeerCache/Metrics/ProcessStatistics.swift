@@ -24,7 +24,7 @@ struct ProcessStatistics: Sendable {
         openFilesMax = FileDescriptors.limit
     }
 
-    /// The resident memory, in bytes.
+    /// The process's resident memory, in bytes.
     static var resident: Int? {
         #if os(Linux)
         residentPages.map { $0 * Int(sysconf(CInt(_SC_PAGESIZE))) }

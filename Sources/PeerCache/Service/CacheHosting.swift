@@ -29,7 +29,8 @@ struct CacheHosting: Plugin {
             staleFor: Duration(milliseconds: cache.staleMilliseconds))
         guard (try? options.validate(cache: name)) != nil, options.scheme == nil else { return nil }
         let known = caches[name]
-        // Replace a hosted cache only if a peer directly announces different types, which means that a deploy is changing them.
+        // Register a known cache again only if it is hosted for other peers and a peer directly announces different types for it, which
+        // means that a deploy is changing the types.
         if let known, !known.types.isHosted || known.types == types || cache.isRelayed { return nil }
         let hosted = register(name, options, types)
         return known == nil && hosted?.failure == nil ? hosted : nil
@@ -42,7 +43,8 @@ struct CacheHosting: Plugin {
         let announced = try? WireCaches.read(message.body)
         for cache in announced ?? [] {
             let hosted = host(cache)
-            // A cache that is registered here follows its own options, so the link ends with the deploy that removes it.
+            // Adopt the announced `replaces` option only for a cache that is hosted for other peers. A cache that this process registered
+            // follows its own options, so that a deploy that removes the option also ends the link between the two caches.
             if let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty,
                 let known = cache.name.withUnsafeBytes({ caches[$0] }), known.types.isHosted, known.name != replaced
             {

@@ -2,14 +2,15 @@ internal import PeerCacheEngine
 
 /// The periodic work of a running peer.
 extension CachePeer {
-    /// Ticks ten times a second until the task is cancelled.
+    /// Runs the peer's periodic work ten times a second until the task is cancelled.
     func runHousekeeping() async {
         var rounds = 0, suspended = cluster.clock.suspendedNanoseconds
         while !Task.isCancelled {
             _ = cluster.clock.noteSuspension()
             if cluster.clock.suspendedNanoseconds != suspended {
                 let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds), duration = suspended - before
-                engine.coherence.near.markPossiblyStale(Slot.all)  // The near cache's clock did not advance during the suspension.
+                // The near cache's clock did not advance while the process was suspended.
+                engine.coherence.near.markPossiblyStale(Slot.all)
                 engine.replicator.lease.update { $0.discardRenewals(suspendedFor: duration, now: $1) }
             }
             engine.tick()

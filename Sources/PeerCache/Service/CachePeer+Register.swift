@@ -8,10 +8,10 @@ extension CachePeer {
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         var index = CacheIndex(0), problem: PeerCacheError?
         if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
-            // This runs outside the registry's lock, because it may evict entries. Concurrent calls get the same index.
+            // Register in the store outside the registry's lock, because doing so may evict entries. Concurrent calls get the same index.
             do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { problem = error }
         }
-        // On a peer without a network, a primary-backup cache gives the guarantees of a strict one.
+        // A peer without a network needs no voters, because there a primary-backup cache gives the same guarantees as a strict cache.
         let votes = problem == nil && !cluster.lifecycle.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
         let secret = hashKey.hashSecret(cache: name)
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
@@ -41,7 +41,7 @@ extension CachePeer {
             engine.updater.cachesChanged(isStrict: cache.scheme != nil)
             CacheHosting.announce(cache)
         } else if !isPlaced(cache) {
-            // A hosted cache is registered on an event loop, which must not wait for a placement.
+            // Use a task, because a cache that another peer announced is registered on an event loop, which must not block.
             cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: false) }
         }
         return cache

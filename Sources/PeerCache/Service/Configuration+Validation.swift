@@ -115,13 +115,13 @@ extension CachePeerConfiguration {
             transport.limits.valueBytesMax = valueBytesMax
             // This limit is per connection. 1 MiB is enough for fifty callers with 10 kB values, including replication.
             transport.limits.outboundBytesMax = max(memory.bytes / 16, 2 * valueBytesMax, 1 << 20)
-            // These limits do not grow with `memory`, because additional large values would only wait in the buffer.
+            // The two limits for large values are independent of `memory`, because any additional values would only wait in the buffer.
             transport.limits.largeBytesMax = 2 * valueBytesMax
             transport.limits.assemblyBytesMax = 3 * valueBytesMax
             transport.limits.requestsMax = limits.requestsPerPeerMax
             var replica = ReplicaConfiguration()
             replica.transferBytesPerSecond = transferRate.bytes
-            // Without `minimumPeers`, strict caches are rejected, so the voters must never bootstrap.
+            // Strict caches require `minimumPeers`. If it is nil, pass an unreachable count so that the voters never bootstrap.
             var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)
             voters.resetAfter = strictResetAfter
             return ValidatedConfiguration(
@@ -132,7 +132,7 @@ extension CachePeerConfiguration {
 
     private func handshakeSecurity() throws(PeerCacheError) -> HandshakeSecurity {
         switch security?.kind {
-        // TLS has already authenticated the peer, so the handshake inside it needs no secret.
+        // With TLS, the peer is already authenticated, so PeerCache's own handshake needs no secret.
         case .insecure, .mutualTLS: return .insecure
         case .sharedSecret(let secret, let accepting):
             do {

@@ -26,7 +26,6 @@ final class EventBroadcast: Sendable {
         state.withLock { $0.entries }.compactMap(\.subscriber).filter { !$0.isFinished }
     }
 
-    /// The number of active subscribers, for tests.
     var subscriberCount: Int { subscribers.count }
 
     /// Delivers an event to all subscribers. Calls must not be concurrent.

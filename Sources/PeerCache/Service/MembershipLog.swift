@@ -39,7 +39,8 @@ enum MembershipLog {
         }
     }
 
-    /// Lists up to ten members that are suspected or died in the last two minutes, unless they restarted. The dead are kept for a day.
+    /// Lists up to ten members that are suspected or recently died, and have not restarted. The member list keeps dead members for a day,
+    /// so only deaths in the last two minutes count.
     private static func lost(_ members: [Member], nowMilliseconds now: UInt64) -> String {
         let lost = members.withoutSuccessor.compactMap { member -> String? in
             switch member.status {

@@ -24,8 +24,8 @@ struct MemoryCeiling: Equatable {
         return ceiling
     }
 
-    /// Returns the files that may contain a limit for each cgroup and its ancestors. Some may not exist, and the caller skips those,
-    /// because a container often sees its own cgroup as the root regardless of its path on the host.
+    /// Returns the files that may contain a memory limit for each cgroup and its ancestors. The caller skips missing files. They are
+    /// common, because a container often sees its own cgroup as the root regardless of its path on the host.
     /// - Parameter groups: Lines of the form `number:controllers:path`. cgroup v2 has one line, with the number 0 and no controllers.
     private static func files(groups: String) -> [String] {
         groups.split(separator: "\n").flatMap { line -> [String] in
@@ -48,7 +48,6 @@ struct MemoryCeiling: Equatable {
         }
     }
 
-    /// Reads a file and strips its trailing newline.
     private static func text(_ path: String) -> String? {
         (try? SmallFile.read(path)).map { String(decoding: $0.last == 0x0A ? $0.dropLast() : $0[...], as: UTF8.self) }
     }

@@ -2,7 +2,7 @@
 internal import Logging
 
 extension Settings {
-    /// Every setting of the library and of `peercache-node`. A program and a node often share one environment.
+    /// Every setting of the library and of the `peercache-node` program. An application often shares its environment with that program.
     package static let names = [
         "bind", "advertise", "peers", "dns", "cluster", "name", "zone", "role", "minimumPeers", "secret", "secretFile", "acceptedSecret",
         "acceptedSecretFile", "hashKey", "hashKeyFile", "tlsCertificate", "tlsKey", "tlsRoots", "tlsNames", "memory", "valueMax", "admin",
@@ -15,7 +15,7 @@ extension Settings {
         "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "OPTIMIZE",
         "PAGES", "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
     ]
-    /// Variables in which this package's scripts take the path of a program. Any other value is probably meant as a setting.
+    /// Variables that give this package's scripts the path of a program. A value that is not a path is probably meant as a setting.
     private static let programVariables = ["PEERCACHE_NODE", "PEERCACHE_REDIS_SERVER"]
 
     /// Logs a warning for each variable that looks like a PeerCache setting but is unknown. This is not an error, because other programs
@@ -44,11 +44,11 @@ extension Settings {
     }
 
     private static func isUnrelated(_ variable: String, _ value: String) -> Bool {
-        // Kubernetes injects these for every service whose name begins with "peercache".
+        // Kubernetes injects variables with these suffixes for every service whose name begins with "peercache".
         if variable.contains(/_SERVICE_(HOST$|PORT)|_PORT_[0-9]+_(TCP|UDP|SCTP)/) { return true }
         if variable.hasSuffix("_PORT"), value.prefixMatch(of: /(tcp|udp|sctp):/) != nil { return true }
         if programVariables.contains(variable), value.contains("/"), !value.contains("://") { return true }
-        // The tests take a number. An address is meant as a seed peer.
+        // The tests read a number from `PEERCACHE_SEED`. Any other value, such as an address, is probably meant as a seed peer.
         if variable == "PEERCACHE_SEED", UInt64(value) != nil { return true }
         return developmentVariables.contains { (variable + "_").hasPrefix("PEERCACHE_\($0)_") }
     }

@@ -46,8 +46,8 @@ package struct Settings: Sendable {
         (text(name) ?? "").split { $0 == "," || $0.isNewline }.map(SettingText.cleaned).filter { !$0.isEmpty }
     }
 
-    /// Reads a name that must be identical on all peers. It is used unchanged, with a warning if it looks wrong, because cleaning it would
-    /// split a cluster whose running peers all have the same stray characters.
+    /// Reads a name that must be identical on all peers. Stray characters cause a warning but are kept, because the running peers may all
+    /// have the same stray characters, and removing them here would split the cluster.
     func identifier(_ name: String) -> String? {
         guard let text = rawText(name) else { return nil }
         warnOfArtifacts(in: [text], at: displayName(name))

@@ -32,7 +32,7 @@ extension CachePeerConfiguration {
             Tier(kind: .store(store), keepFor: keepFor, timeout: timeout)
         }
 
-        /// Validates the settings and creates the backend, without connecting to it.
+        /// Validates the settings and creates the backend, but does not connect to it.
         func makeStore(_ peer: CachePeerConfiguration) throws(PeerCacheError) -> any TierBackend {
             func check(_ isValid: Bool, _ property: String, _ value: Duration, _ allowed: String) throws(PeerCacheError) {
                 if !isValid { throw PeerCacheError(.invalidConfiguration, "tier: \(property) is \(value); \(allowed)") }

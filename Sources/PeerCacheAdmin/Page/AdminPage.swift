@@ -135,7 +135,7 @@ struct AdminPage: Sendable {
                 <code>peer.cache(…)</code>.</p></section>
                 """
         }
-        // All peers have the same caches, but each reports only those that it reads most.
+        // Count the caches that were left out too. All peers have the same caches, but each peer reports only its most frequently read.
         let count = status.reported.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
         let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
         let more = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
@@ -168,7 +168,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// The unused caches, listed on a single line because a node has 16 databases and most applications use only one or two.
+    /// The unused caches, listed on one line because `peercache-node` has 16 databases and most applications use only one or two.
     private var idleCaches: HTML {
         let idle = caches.filter(\.isIdle)
         guard !idle.isEmpty else { return .none }

@@ -61,6 +61,5 @@ extension HTML {
             .map { $0.offset.isMultiple(of: 2) ? "\(String($0.element))" : "<code>\(String($0.element))</code>" }
     }
 
-    /// Formats a fraction as a percentage with one decimal place.
     private static func width(_ share: Double) -> String { "\((min(1, max(0, share)) * 1000).rounded() / 10)" }
 }

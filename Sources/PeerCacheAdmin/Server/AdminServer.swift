@@ -24,8 +24,8 @@ package final class AdminServer: Sendable {
     }
     private let state = Lock(State())
     private let router: AdminRouter
-    /// The server has its own task owner so that probes are answered even if the peer is overloaded. The limit exceeds `connectionsMax`
-    /// because a client may disconnect while its task is still running.
+    /// The tasks that answer requests. They are separate from the peer's tasks, so that probes are answered even if the peer is overloaded.
+    /// The limit exceeds `connectionsMax` because a client may disconnect while its task is still running.
     private let tasks = TaskOwner(countMax: 16 * connectionsMax)
 
     /// - Parameter token: The token that requests must present, except for the probes.
@@ -33,7 +33,7 @@ package final class AdminServer: Sendable {
         router = AdminRouter(source: source, accessControl: AdminAccessControl(token: token))
     }
 
-    /// The port on which the server is listening, or nil if it is not listening.
+    /// The port on which the server is listening, or nil if the listener is closed.
     package var port: Int? { state.withLock { $0.listener }?.localAddress?.port }
 
     package func start(host: String, port: Int, group: any EventLoopGroup) async throws {
@@ -64,8 +64,8 @@ package final class AdminServer: Sendable {
         if isStopped { listener.close(promise: nil) }
     }
 
-    /// Registers a connection. At the limit, it closes the oldest connection that is still sending its request or has already been
-    /// answered. Probes pass through both phases almost instantly, so they are not affected.
+    /// Registers a connection. At the connection limit, closes the oldest connection that is still sending its request or has already been
+    /// answered. Health probes spend almost no time in either state, so they are not affected.
     private func admit(_ channel: any Channel) -> Bool {
         let (isAdmitted, displaced): (Bool, (any Channel)?) = state.withLock { state in
             guard !state.isStopped else { return (false, nil) }

@@ -202,7 +202,7 @@ extension ClusterStatus {
         return found
     }
 
-    /// Whether every peer has a Redis port, as `peercache-node` does. Operators of such peers cannot set the options of a single cache.
+    /// Whether every peer has a Redis port, as `peercache-node` does. Operators of such peers cannot set options per cache.
     private var hasOnlyRedisPeers: Bool { reported.allSatisfy { $0.redisClients != nil } }
 
     /// Reports evictions from caches without a loader. Only the operator knows whether clients can recompute those values.
@@ -250,6 +250,6 @@ extension ClusterStatus {
 }
 
 extension CacheTotals {
-    /// Whether the cache evicts entries to store new values, of which fewer than one in twenty is ever read.
+    /// Whether the cache evicts entries to make room for new values, although fewer than one in twenty new values is ever read.
     fileprivate var isRarelyRead: Bool { evictions > 0 && isIrreplaceable != true && loads + writes > 1 && 20 * hits < loads + writes }
 }

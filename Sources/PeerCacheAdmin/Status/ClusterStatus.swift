@@ -38,9 +38,9 @@ package struct ClusterStatus: Sendable {
     package var members: [Member]
     /// The kinds of advice that this peer's configuration silences.
     package var silenced: Set<AdviceKind> = []
-    /// The name by which findings refer to the memory limit, which is either the Swift property or the node's command-line option.
+    /// The name by which findings refer to the memory limit: either the Swift property or the option of `peercache-node`.
     package var memorySetting = "`memory`"
-    /// This process's Redis clients if it is an observer, because observers are not listed in ``members``.
+    /// The statistics of this process's Redis clients. They are set only on an observer, because observers are not listed in ``members``.
     package var observerRedisClients: PeerStatus.RedisClients?
 
     package init(
@@ -90,7 +90,7 @@ struct CacheTotals: Sendable {
     var entries = 0
     var bytes = 0
     var evictions = 0.0
-    /// Whether evicted entries cannot be reloaded. This is true only if all peers that report the flag agree.
+    /// Whether evictions lose data because the entries cannot be reloaded. This is true only if all peers that report the flag agree.
     var isIrreplaceable: Bool?
     /// Whether any peer can load values. Peers on earlier versions do not report this and are assumed to have a loader.
     var hasLoader = false
@@ -101,10 +101,10 @@ struct CacheTotals: Sendable {
     var readCount: Double { near + own + peer + misses }
     /// Whether the cache is empty and was not used in the last minute.
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
-    /// The rate of reads that found a cached value. A load runs on the owner while its caller counts a hit, and a miss without a loader is
-    /// counted by the caller, so the larger of the two rates is subtracted.
+    /// The rate of reads that found a cached value. A read that makes another peer load counts as a hit for its caller, and a miss without
+    /// a loader causes no load. Neither rate covers all uncached reads, so the larger of `loads` and `misses` is subtracted.
     var hits: Double { summedHits ?? max(0, readCount - max(loads, misses)) }
-    /// For a sum over several caches, the total of their individually computed hits.
+    /// The sum of each cache's own ``hits``. It is set only if these totals combine several caches.
     var summedHits: Double?
 
     /// Adds one peer's counts, which cover `window` seconds.
@@ -163,7 +163,6 @@ extension ClusterStatus {
             gained: reports.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) })
     }
 
-    /// Sums the statistics of several caches.
     static func all(_ caches: [CacheTotals]) -> CacheTotals {
         caches.reduce(into: CacheTotals(name: "", isStrict: false, copies: 0)) { sum, cache in
             sum.summedHits = (sum.summedHits ?? 0) + cache.hits

@@ -13,7 +13,7 @@ package struct PeerStatus: Codable, Sendable {
     package var digest: String
     package var digestSeconds: Int
     package var ownedSlots: Int
-    /// The numbers of slots that are still to be fetched, are kept for their new owner, have missed a write, and cannot vote.
+    /// The slot counts that `PeerSnapshot` documents as `slotsUnsettled`, `slotsOwed`, `slotsDirty` and `slotsSilent`.
     package var unsettled: Int
     package var owed: Int
     package var dirty: Int
@@ -168,7 +168,7 @@ package struct PeerStatus: Codable, Sendable {
         package var cache: String
         /// The key as text, truncated to 64 characters.
         package var key: String
-        /// The key's sampled share of this peer's reads, which include all of the cache's near-cache hits.
+        /// The key's share of this peer's reads, estimated by sampling. The reads include all of the cache's near-cache hits.
         package var share: Double
         package var readsPerSecond: Double
 

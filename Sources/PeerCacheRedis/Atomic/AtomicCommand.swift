@@ -21,9 +21,9 @@ struct AtomicCommand: Sendable {
     var isReadOnly = false
     /// Whether the body reads the values. This is false if it only needs to know which keys exist.
     var needsValues = true
-    /// The databases in which the body only performs reads and plain writes such as `SET`. Strict caches support nothing else.
+    /// The databases in which the body only performs reads and plain writes such as `SET`. Only these databases may be strict caches.
     var plainDatabases: Set<Int> = []
-    /// Whether the body only performs plain writes, in which case it does not depend on the current state of its keys.
+    /// Whether the body only performs plain writes such as `SET`, and therefore does not depend on the current state of its keys.
     var onlyOverwrites = false
     var runsScript = false
     var watched: WatchedKeys?
@@ -43,8 +43,8 @@ extension AtomicCommand {
             body: { space throws(Interruption) in try space.run(plan, in: database) })
     }
 
-    /// Returns a command that copies or moves a value along with its expiry. It implements `COPY`, `RENAME` and `RENAMENX`.
-    /// - Parameter reply: Builds the reply from whether the source exists and whether it was transferred.
+    /// Returns a command that copies or moves a value along with its expiry, for `COPY`, `RENAME` and `RENAMENX`.
+    /// - Parameter reply: Builds the reply, given whether the source key exists and whether its value was transferred.
     static func transfer(
         from source: DatabaseKey, to target: DatabaseKey, replaces: Bool, removesSource: Bool,
         reply: @escaping @Sendable (_ exists: Bool, _ isTransferred: Bool) -> Reply

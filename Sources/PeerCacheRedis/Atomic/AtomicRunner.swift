@@ -9,9 +9,9 @@ internal import PeerCacheTransport
 struct AtomicRunner {
     private typealias Interruption = AtomicCommand.Interruption
 
-    /// The maximum number of keys that a script may use without declaring them. Each undeclared key causes another run.
+    /// The maximum number of keys that a script may use without listing them in `KEYS`. Each such key makes the script run again.
     private static let undeclaredKeysMax = 256
-    /// The time that each additional run adds to the lock timeout.
+    /// The time by which the lock timeout is extended whenever a script has to run again.
     private static let rerunNanoseconds: Int64 = 20_000_000
     private static let concurrentWritesMax = 64
 
@@ -28,7 +28,7 @@ struct AtomicRunner {
         keys.formUnion(command.watched?.keys ?? [])
         let startedAt = ClusterClock.monotonicNanoseconds
         for rerun in 0...Int64(Self.undeclaredKeysMax) {
-            // All runs of a script that uses undeclared keys share one lock timeout.
+            // A script runs again for each undeclared key that it uses. All of these runs share one lock timeout.
             let start = startedAt + rerun * Self.rerunNanoseconds
             let timeout = ServerLimits.lockTimeoutNanoseconds + Int64(keys.count) * ServerLimits.lockTimeoutNanosecondsPerKey
             if rerun > 0, ClusterClock.monotonicNanoseconds > start + timeout {
@@ -76,8 +76,8 @@ struct AtomicRunner {
     private func runLocked(_ keys: Set<DatabaseKey>, since start: Int64) async throws -> Reply {
         let groups = Dictionary(grouping: keys, by: \.database)
         for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
-        // Ports may number their databases differently, so locks are ordered by cache name. Strict caches are locked first because their
-        // quorums wait for placement changes, which in turn wait for the locks of the other caches.
+        // Ports may number their databases differently, so locks are ordered by cache name. Strict caches are locked first, because a
+        // strict cache may wait for a placement change, and a placement change waits for the locks held in other caches.
         func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
         let ordered = groups.sorted { rank($0.key) < rank($1.key) }
         let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
@@ -119,7 +119,7 @@ struct AtomicRunner {
         guard server.commits.enter() else { return .error("TRYAGAIN the server is stopping") }
         defer { server.commits.leave() }
         let changed = keys.filter { space.change(of: $0) != .keep }
-        // Unchanged keys are released first, so that they do not delay a placement change that the writes may have to wait for.
+        // Unlock the unchanged keys first. The writes may have to wait for a placement change, and these locks would delay that change.
         for (database, lock) in locks { lock.release(except: Set(changed.lazy.filter { $0.database == database }.map(\.bytes))) }
         if let error = await write(changed, from: space, locks) {
             let cause = (error as? PeerCacheError)?.message ?? "\(error)"
@@ -132,8 +132,8 @@ struct AtomicRunner {
 
     /// Writes all keys, even if one of the writes fails, and returns the first error.
     ///
-    /// Writes to strict caches and writes whose lock was lost may wait for a placement change, which in turn waits for the other keys'
-    /// locks. These writes go last because they could otherwise use up the concurrency limit while the other keys are still locked.
+    /// Keys of strict caches and keys whose lock was lost are written last. Their writes may wait for a placement change, which waits for
+    /// the other keys' locks. If they went first, they could use up the concurrency limit and keep the other keys locked.
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
         let strict = keys.filter { server.store($0.database).isStrict }, lost = Lock<[DatabaseKey]>([])
         let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in

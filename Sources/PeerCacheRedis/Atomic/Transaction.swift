@@ -1,10 +1,10 @@
 internal import PeerCacheTransport
 
-/// The commands queued between `MULTI` and `EXEC`. Those that use keys run as one ``AtomicCommand``, and the others run afterwards.
+/// The commands queued between `MULTI` and `EXEC`. Commands that use keys run as one ``AtomicCommand``, and the rest run afterwards.
 struct Transaction: Sendable {
     private static let partsMax = 65_536
     private static let bytesMax = 32 << 20
-    /// The time limit for a transaction's scripts. Once it has passed, the transaction is aborted instead of starting another script.
+    /// The total time limit for a transaction's scripts. Once the limit is exceeded, the transaction aborts before the next script.
     private static let scriptNanosecondsMax: Int64 = 1_000_000_000
     /// The number of keys per request when keys are read in advance to run their loaders.
     private static let preloadCount = 64
@@ -21,7 +21,6 @@ struct Transaction: Sendable {
 
     init(checkpoint: Session.Checkpoint) { self.checkpoint = checkpoint }
 
-    /// Queues a command whose size is `bytes`.
     mutating func add(_ work: Work, bytes: Int) throws(CommandError) {
         self.bytes += bytes
         guard parts.count < Self.partsMax, self.bytes <= Self.bytesMax else { throw CommandError("ERR the transaction is too long") }
@@ -37,7 +36,7 @@ struct Transaction: Sendable {
         parts.append(work)
     }
 
-    /// The keys that the transaction uses, or nil if it must wait for all of the client's earlier commands.
+    /// The keys that the transaction uses, or nil if the transaction must wait for all of the client's earlier commands.
     var keys: [DatabaseKey]? { watched != nil || usesWholeDatabase || parts.contains(where: \.isAtomic) ? nil : steps.map(\.key) }
 
     /// The steps of the queued commands that have a ``KeyPlan``.
@@ -67,7 +66,7 @@ struct Transaction: Sendable {
     /// Runs the commands that use keys. Returns a list of their replies, or the reply to `EXEC` if the transaction failed.
     private func runKeyCommands(_ server: RedisServer) async -> Reply {
         let steps = steps, isPlain = watched == nil && !parts.contains(where: \.isAtomic)
-        // Steps on a single key can run as one atomic change without a lock. A strict cache supports that only for reads or for one step.
+        // Steps that share one key run as one atomic change without a lock. In a strict cache, they must be all reads or a single step.
         if isPlain, steps.allSatisfy({ $0.key == steps[0].key }),
             steps.count <= 1 || steps.allSatisfy(\.operation.isRead) || !server.store(steps[0].key.database).isStrict
         {
@@ -104,7 +103,7 @@ struct Transaction: Sendable {
         return .list(replies.items)
     }
 
-    /// Fetches the keys that the transaction reads but does not write. This runs the loader for missing keys, which locking would not do.
+    /// Reads the keys that the transaction does not write, so that missing keys are loaded. Locking a key does not run the loader.
     private func preload(_ steps: [(key: DatabaseKey, operation: KeyOperation)], _ server: RedisServer) async {
         let written = steps.filter { !$0.operation.isRead }.map(\.key)
         let read = Set(steps.map(\.key)).subtracting(written).filter { $0.bytes.count <= server.limits.keyBytesMax }

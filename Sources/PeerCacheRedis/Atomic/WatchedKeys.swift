@@ -4,7 +4,7 @@ internal import PeerCacheCore
 /// The version of a key, which `WATCH` records and `EXEC` compares with the current version.
 enum KeyVersion: Sendable {
     case present(Stamp)
-    /// The stamp of the key's last removal, which detects a key that was created and deleted again. It is nil if the owner reports none.
+    /// The key has no value. The stamp is that of its last removal, if the owner reports one, and reveals a create followed by a delete.
     case absent(Stamp?)
 
     init(_ stored: StoredValue?) { self = stored.map { .present($0.stamp) } ?? .absent(nil) }

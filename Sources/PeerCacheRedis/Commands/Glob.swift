@@ -54,7 +54,7 @@ struct Glob: Sendable {
         if case .any? = parts.first, parts.count == 1 { matchesAll = true }
     }
 
-    /// The comparison budget for matching all members of one collection, which may be long or numerous.
+    /// The most comparisons allowed for matching a pattern against one collection, whose members may be long or numerous.
     static let stepsMax = 1 << 26
 
     func matches(_ key: [UInt8]) -> Bool {

@@ -159,7 +159,6 @@ extension Command {
 }
 
 extension KeyOperation {
-    /// Reads several fields of a hash.
     static func fields(_ names: [ByteBuffer]) -> KeyOperation {
         .read { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)

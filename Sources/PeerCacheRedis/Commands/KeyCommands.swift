@@ -189,7 +189,6 @@ extension Expiry {
 }
 
 extension Duration {
-    /// The duration in whole milliseconds.
     var milliseconds: Int64 {
         let (seconds, attoseconds) = components
         let (whole, isTooLarge) = seconds.multipliedReportingOverflow(by: 1000)

@@ -90,7 +90,7 @@ extension Command {
         }
     }
 
-    /// The maximum number of keys for `BLPOP`. It is limited because a blocked client polls all of them ten times per second.
+    /// The maximum number of keys in one `BLPOP`. The limit exists because every key is polled ten times per second.
     private static let blockingKeysMax = 64
 
     /// Returns a command that pops from the first non-empty list. Its reply is null if all lists are empty.

@@ -17,7 +17,7 @@ extension Command {
             throw CommandError("ERR more than \(WatchedKeys.countMax) keys are watched")
         }
         session.watched = watched
-        // It is ordered like a write, so that the client's next read cannot be older than the watched version.
+        // `WATCH` is ordered like a write, so that the client's next read cannot return a value older than the watched version.
         return .task(.some(keys, database: database, isWrite: true)) {
             do { try await watched.watch(keys, in: database, of: server) } catch { return .error(CommandError(error).text) }
             return .ok

@@ -10,7 +10,6 @@ struct CommandBatch: Sendable {
     /// The commands' sequence numbers in the ``ReplyQueue``.
     private(set) var sequenceNumbers: [Int] = []
     private(set) var steps: [KeyStep] = []
-    /// The total size of the commands.
     private(set) var byteCount = 0
 
     init(_ kind: Kind, database: Int) { (self.kind, self.database) = (kind, database) }

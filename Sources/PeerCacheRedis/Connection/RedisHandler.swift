@@ -8,12 +8,12 @@ final class RedisHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// The maximum number of commands in flight per client. Large replies shrink the actual limit, which is `window`.
+    /// The upper bound for `window`, the number of commands that a client may have in flight. Large replies shrink `window`.
     private static let inFlightMax = 128
     private static let largeReplyBytes = 64 << 10
     /// No new command starts while the client's in-flight commands, or its queued replies, amount to this many bytes.
     private static let bytesMax = 1 << 20
-    /// Buffered replies are flushed at this size. If the client does not read them, its next commands wait.
+    /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
     private static let outputBytes = 64 << 10
     /// The capacity of the largest output buffer that a connection keeps for reuse.
     private static let reusedBytesMax = 4 << 10
@@ -29,14 +29,13 @@ final class RedisHandler: ChannelInboundHandler {
     private var queue = ReplyQueue()
     /// The command that is waiting for earlier, conflicting commands to finish.
     private var blocked: (work: Work, access: ReplyQueue.Access)?
-    /// The state to restore if the running transaction fails. It is only set if that transaction has changed the session. No other command
-    /// is in flight or is parsed in the meantime, because the outcome decides which database the next command uses.
+    /// The session state to restore if the running transaction fails, or nil if the transaction left the session unchanged. While this is
+    /// set, no other command runs or is parsed, because the transaction's outcome decides which database the next command uses.
     private var rollback: Session.Checkpoint?
     /// The batches being collected. They start once the available input has been parsed.
     private var batches: [CommandBatch] = []
     /// This connection's share of ``RedisServer/inputBytes``.
     private var countedBytes = 0
-    /// The total size of the commands in flight.
     private var inFlightBytes = 0
     /// The current limit on commands in flight. It starts low because the size of a reply is unknown until the reply arrives.
     private var window = 4
@@ -130,7 +129,7 @@ final class RedisHandler: ChannelInboundHandler {
             let needsInput = parseAndDispatch(context)
             startBatches(context)
             flush(context)
-            // If input is still buffered, go around again, because no other event would start those commands.
+            // If commands are still buffered, run another iteration, because no other event would start them.
             if !needsInput, !isDraining, canStartCommand { needsAnotherPass = true }
         }
         isProcessing = false
@@ -246,7 +245,7 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     private func startBatches(_ context: ChannelHandlerContext) {
-        // If a batch fails to start, that can unblock a command, which may in turn open a new batch.
+        // Loop until no batch is left. A batch that fails to start can unblock a waiting command, and that command may open a new batch.
         while let batch = batches.popLast() {
             let runner = server.runner(batch.database)
             start(batch.sequenceNumbers, batch.byteCount, context) { await runner.run(batch) }
@@ -307,7 +306,7 @@ final class RedisHandler: ChannelInboundHandler {
         output.buffer = bytes
     }
 
-    /// Stops accepting commands and closes the connection once those already started have been answered.
+    /// Stops accepting commands, and closes the connection once the commands in flight have been answered.
     private func end(_ context: ChannelHandlerContext) {
         guard !isDraining else { return }
         isDraining = true
@@ -331,7 +330,7 @@ final class RedisHandler: ChannelInboundHandler {
         try? context.channel.syncOptions?.setOption(.autoRead, value: mayRead)
     }
 
-    /// Accounts for the partially received command, and drops it if all clients together exceed the server's input limit.
+    /// Counts the bytes of a partially received command, and drops the command if all clients together exceed the server's input limit.
     private func countInput() throws(ProtocolError) {
         count(parser.isWithinCommand ? input.readableBytes : 0)
         guard countedBytes > 0, server.inputBytes.load(ordering: .relaxed) > server.limits.inputBytesMax else { return }

@@ -9,7 +9,6 @@ final class RedisServer: Sendable {
     static let version = "7.2.4"
 
     struct Database: Sendable {
-        /// The name of the cache.
         let name: String
         let store: any KeyStore
         let changes = ChangeQueue()
@@ -75,7 +74,7 @@ final class RedisServer: Sendable {
         }
     }
 
-    /// Also accepts the password without a leading byte-order mark. A password from a file may have one that clients do not send.
+    /// Accepts the password with or without its byte-order mark, because a password file may start with a mark that clients do not send.
     private static func matches(_ attempt: [UInt8], _ password: [UInt8]) -> Bool {
         isEqual(attempt, password) || (password.starts(with: "\u{FEFF}".utf8) && isEqual(attempt, Array(password.dropFirst(3))))
     }

@@ -7,7 +7,6 @@ struct ReplyQueue {
     struct Access {
         var keys: [Int] = []
         var isWrite = false
-        /// Whether the command involves all keys.
         var coversAllKeys = false
 
         static let nothing = Access()
@@ -66,7 +65,7 @@ struct ReplyQueue {
         waitingBytes += reply.byteCount
     }
 
-    /// Queues the reply of a command that completed immediately behind the replies to earlier commands.
+    /// Queues the reply to a command that completed immediately. The reply is sent after the replies to earlier commands.
     mutating func add(_ reply: Reply, _ version: RespVersion) {
         entries.append(Entry(access: .nothing, version: version, reply: reply))
         waitingBytes += reply.byteCount

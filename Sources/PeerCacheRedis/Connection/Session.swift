@@ -22,7 +22,8 @@ struct Session: Sendable {
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"
     }
 
-    /// The properties that `SELECT` and `CLIENT` change as soon as they are queued. They are restored if the transaction does not run.
+    /// The session properties that `SELECT` and `CLIENT` change as soon as a transaction queues them. The properties are restored if the
+    /// transaction does not run.
     struct Checkpoint: Sendable, Equatable {
         let database: Int
         let name: String
@@ -102,7 +103,7 @@ extension Session {
         // The command is interpreted now, so that a `SELECT` applies to the rest of the transaction.
         transaction = nil
         let watchedBefore = watched, work = work(of: command, arguments, server)
-        // `UNWATCH` is queued like any other command, so it would run too late to have an effect.
+        // Undo the effect of a queued `UNWATCH`. It belongs to the transaction, so it runs only after `EXEC` has checked the watched keys.
         watched = watchedBefore
         var bytes = arguments.bytes.readableBytes
         // An immediate reply has already been built and stays in memory, so it counts towards the transaction's size.
@@ -143,8 +144,8 @@ extension Session {
         return .reply(.error(error.text))
     }
 
-    /// Rejects a command with an oversized argument that the parser discarded. If the command would have overwritten a value, that value is
-    /// removed, because some programs ignore the error and would keep reading the stale value.
+    /// Rejects a command with an oversized argument that the parser discarded. If the command would have overwritten a value, the old value
+    /// is removed, because some programs ignore the error and would keep reading stale data.
     private mutating func rejectOversizedArgument(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
         guard let index = (0..<arguments.count).first(where: { arguments.isDiscarded($0) }) else { return nil }
         let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimit)")

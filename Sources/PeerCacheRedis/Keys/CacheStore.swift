@@ -8,11 +8,11 @@ internal import Synchronization
 final class CacheStore: KeyStore {
     private let cache: ByteCache
     private let expiry: ExpiryPolicy
-    /// Whether a load has failed. A failure is the only way to detect a loader that is registered on another peer.
+    /// Whether a load has failed. A failed load is the only evidence of a loader that is registered on another peer.
     private let hasLoadFailed = Atomic(false)
 
     init(cache: ByteCache) {
-        // `ExpiryPolicy` applies the default TTL instead of the cache, because `PERSIST` must be able to store values without it.
+        // Let `ExpiryPolicy` apply the default TTL, not the cache, because `PERSIST` must be able to store values without a TTL.
         var cache = cache
         expiry = ExpiryPolicy(defaultTTL: cache.defaultTTL.take())
         self.cache = cache
@@ -51,7 +51,7 @@ final class CacheStore: KeyStore {
                 return try await cache.excludingTransactions(on: values.map(\.key)) { await cache.setEach(values, ttl: stored.ttl) }
             } catch { return values.map { _ in error } }
         }
-        // A batch cannot carry tags.
+        // These values need a tag (see `ExpiryPolicy`). A batch cannot carry tags, so write the values one at a time.
         var errors = [(any Error)?](repeating: nil, count: values.count)
         for (index, (key, value)) in values.enumerated() { do { try await set(key, value, ttl: ttl) } catch { errors[index] = error } }
         return errors

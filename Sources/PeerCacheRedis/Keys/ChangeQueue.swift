@@ -17,11 +17,11 @@ final class ChangeQueue: Sendable {
     private enum Wakeup: Sendable {
         /// Another caller ran this update as part of its batch.
         case done(Result<[Reply], any Error>)
-        /// The caller is now the leader and must apply its own update together with these.
+        /// The caller now leads the next batch, so it must apply its own update together with these queued updates.
         case lead([PendingChange])
     }
 
-    /// Identifies a queue. A batch runs on its leader's thread, so scripts are only combined with other scripts.
+    /// Identifies a queue of updates. A batch runs on the thread of its first caller, so scripts are batched only with other scripts.
     private struct Lane: Hashable {
         let key: [UInt8]
         let isScript: Bool
@@ -30,7 +30,7 @@ final class ChangeQueue: Sendable {
     /// The queued updates of each lane. A lane has an entry, possibly empty, while one of its batches is in progress.
     private let waiting = Lock<[Lane: [PendingChange]]>([:])
     private static let countMax = 256
-    /// The time limit for running a batch, because scripts can be slow. Updates that have not started by then move to the next batch.
+    /// The time limit for running a batch, because scripts can be slow. Updates that have not started in time move to the next batch.
     private static let nanosecondsMax: Int64 = 20_000_000
 
     func change(
@@ -61,7 +61,7 @@ final class ChangeQueue: Sendable {
                     for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < end { replies.append(body(&state)) }
                     return (state.change, replies)
                 }
-                // The leader has waited longest, so its deadline is the earliest.
+                // Use the deadline of the caller that leads this batch. That caller has waited longest, so its deadline is the earliest.
                 let replies = try await store.withDeadline(deadline) { try await store.changeOrRemove(key, decide) }
                 for (follower, replies) in zip(followers, replies.dropFirst()) {
                     follower.continuation.resume(returning: .done(.success(replies)))
@@ -69,7 +69,7 @@ final class ChangeQueue: Sendable {
                 followers.removeFirst(replies.count - 1)
                 return replies[0]
             } catch {
-                // If the leader timed out without writing anything, the updates whose deadline has not passed are retried.
+                // If the batch timed out without writing anything, retry the updates whose own deadlines have not passed.
                 let now = ClusterClock.monotonicNanoseconds, code = (error as? PeerCacheError)?.code
                 let mayRetry = now >= deadline && (code == .peerUnreachable || code == .overloaded)
                 let failed = mayRetry ? followers.prefix { $0.deadline <= now } : followers[...]

@@ -8,7 +8,7 @@ enum CollectionValue: String, CaseIterable {
     case set = "PeerCacheSet01"
     case zset = "PeerCacheZset1"
 
-    /// Whether an oversized write keeps the existing elements. A hash is cached as a whole, so it is removed like an oversized string.
+    /// Whether the existing elements survive an oversized write. A hash is cached as a whole, so it is removed, as a string would be.
     var keepsElementsOnOverflow: Bool { self != .hash }
 
     /// The type marker. No UTF-8 text starts with these bytes, and other values are very unlikely to.

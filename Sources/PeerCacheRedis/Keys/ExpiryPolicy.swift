@@ -8,18 +8,18 @@ internal import PeerCacheStore
 /// **No key expires early.** The cache rounds an expiry down to a 64 ms tick, so one tick is added to each stored TTL and subtracted from
 /// each reported TTL.
 ///
-/// **The default TTL does not count as an expiry** for `EXPIRE` with `NX`, `XX`, `GT` or `LT`. Entries have no flag for this, so a default
-/// TTL is recognised by the entry's lifetime from stamp to expiry. Every write of such a key uses the same lifetime, slightly above the
-/// configured one. The few values whose explicit expiry results in a similar lifetime carry a tag. Tagging the values with the default TTL
-/// instead would be simpler, but tagged values are neither batched nor written to the tier.
+/// **The default TTL does not count as an expiry** for `EXPIRE` with `NX`, `XX`, `GT` or `LT`. Entries have no flag for the default TTL, so
+/// it is recognised by the entry's lifetime, the time from its write to its expiry. All values with the default TTL get the same lifetime,
+/// slightly above the configured TTL. If an explicit expiry happens to give a similar lifetime, the value is tagged as explicit. Tagging
+/// the values with the default TTL would be simpler, but tagged values are neither batched nor written to the tier.
 struct ExpiryPolicy: Sendable {
     private static let tick = Duration.milliseconds(Tick.milliseconds)
-    /// The longest time that a request or reply can be in flight. A lifetime measured at the caller is overestimated by that delay.
+    /// The longest time that a request or reply can be in flight. The caller can overestimate an entry's lifetime by this much.
     private static let delayMax = Duration.seconds(3)
     private static let explicitTag = ValueTags([HashedTag(rawValue: 0x6578_706C_6963_6974)])
 
     private let defaultTTL: Duration?
-    /// The time added to the default TTL. The part beyond one tick distinguishes the default from an explicit expiry of the same length.
+    /// The time added to the default TTL. It exceeds the 64 ms added to an explicit TTL, so that the two can be told apart.
     private let defaultPadding: Duration
 
     init(defaultTTL: Duration?) {
@@ -48,7 +48,7 @@ struct ExpiryPolicy: Sendable {
     }
 
     /// Converts a command's change to the change to apply to the cache.
-    /// - Parameter held: The entry that is being replaced.
+    /// - Parameter entry: The entry that is being replaced.
     /// - Parameter hasDefaultTTL: Whether ``value(_:readAt:)`` found that entry to have the default TTL.
     func change(_ change: KeyChange, of entry: ByteCache.Entry?, hasDefaultTTL: Bool) -> ByteCache.Change {
         switch change {
@@ -61,7 +61,8 @@ struct ExpiryPolicy: Sendable {
         case .replace(let value):
             if hasDefaultTTL { return .store(value, ttl: stored(nil).ttl) }
             guard defaultTTL != nil, let entry, let left = entry.ttl else { return .replace(value) }
-            // The new stamp shortens the lifetime to the remaining time, so the value may have to gain or lose the tag.
+            // The rewritten value's lifetime is only the remaining TTL. Tag the value as explicit if and only if that lifetime could be
+            // mistaken for the default TTL.
             if resemblesDefault(left) { return entry.tags.isEmpty ? .store(value, ttl: left, tags: Self.explicitTag) : .replace(value) }
             return entry.tags == Self.explicitTag ? .store(value, ttl: left) : .replace(value)
         }

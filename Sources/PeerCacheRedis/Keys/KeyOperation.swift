@@ -12,7 +12,7 @@ struct KeyState {
     private var isChanged = false
     /// Whether a plain `SET` has replaced the value.
     fileprivate(set) var isOverwritten = false
-    /// Whether the key keeps its original expiry time. If so, the TTL is not rewritten, because each rewrite would shift it slightly.
+    /// Whether the key keeps its original expiry time. If so, the TTL is not rewritten, because each rewrite shifts the expiry slightly.
     private var keepsExpiry: Bool
     private var hasDefaultTTL: Bool
     /// Whether the key is exempt from the database's default TTL.
@@ -84,7 +84,7 @@ struct KeyState {
         (hasDefaultTTL, isPersistent) = (false, false)
     }
 
-    /// Removes the key and throws if the new value is too large. Some programs ignore the error and would keep reading the old value.
+    /// Removes the key and throws if the new value is too large. Otherwise a program that ignores the error would read the old value.
     fileprivate mutating func checkLength() throws(CommandError) {
         guard isChanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
         remove()
@@ -141,7 +141,7 @@ enum KeyOperation: Sendable {
                 try state.checkLength()
                 return .ok
             case .remove:
-                // An absent key is removed too, so that a load in progress cannot bring back an older value.
+                // Send the removal even if the key is absent, so that a load in progress cannot store an older value.
                 let existed = state.exists
                 state.remove()
                 return .bool(existed)

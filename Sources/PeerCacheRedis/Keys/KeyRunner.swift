@@ -109,14 +109,15 @@ struct KeyRunner: Sendable {
         return await store.withReadDeadline(keyCount: plan.steps.count) { await readSnapshot(plan, progress) }
     }
 
-    /// Reads several keys without locks, and reads them again under locks if any of them was written in the meantime. A strict cache always
-    /// needs the locks, so it performs the unlocked read only to run its loader.
+    /// Reads several keys without locks, and reads them again under locks if any key was written in the meantime. A strict cache always
+    /// needs the locked read, so there the unlocked read serves only to load missing keys.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
         let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.failedReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
-        // The lock timeout starts before validation. If a read failed, it starts before the reads, because locking will probably fail too.
+        // The lock timeout normally starts now. If an owner did not answer a read, locking will probably fail too, so the time spent
+        // reading counts towards the timeout.
         let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.startStamp) else { return reply }
         do {
@@ -131,7 +132,8 @@ struct KeyRunner: Sendable {
             return plan.combine(
                 zip(plan.steps, replies).map { step, unlockedReply in
                     var state = state(locks[step.key].stored)
-                    // A loader may have returned a value that the cache did not keep.
+                    // If the key is missing, use the reply from the unlocked read, because the loader may have returned a value that was
+                    // not stored.
                     return !state.exists && !skipsUnlockedRead && store.hasLoader ? unlockedReply : step.operation.run(&state)
                 })
         } catch {
@@ -182,7 +184,7 @@ struct KeyRunner: Sendable {
                 if case .store(let value, _) = step.operation { (step.key, value) } else { (step.key, ByteBuffer()) }
             }
             return await store.setEach(values, ttl: ttl).map { $0.map { .error(CommandError($0).text) } ?? .ok }
-        // If one load failed, retrying the batch key by key would run that loader again.
+        // With a loader, read key by key from the start. Retrying a failed batch key by key would run the failing load twice.
         case .read where store.hasLoader: return await runEach(steps)
         case .read: return await store.withReadDeadline(keyCount: steps.count) { await readBatch(steps) }
         }
@@ -280,8 +282,8 @@ struct KeyRunner: Sendable {
         return step.operation.isRead ? reply(to: step, value: nil) : .error(CommandError.keyTooLong(step.key, limits).text)
     }
 
-    /// Returns the error reply for a failed read, or nil if the failure should be reported as a miss. Most failures become misses because
-    /// few programs handle cache errors, whereas all of them can handle a miss.
+    /// Returns the error reply for a failed read, or nil if the failure should be reported as a miss. Most failures become misses, because
+    /// every program handles a miss but few handle cache errors.
     private func errorReplyOrMiss(_ error: any Error) -> Reply? {
         let code = (error as? PeerCacheError)?.code
         if error is LockedKeys.TooLarge || code == .incompatibleCache || code == .invalidConfiguration {

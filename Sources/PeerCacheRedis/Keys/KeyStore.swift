@@ -53,7 +53,7 @@ protocol KeyLocks: Sendable {
     func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
     /// Counts each key as a hit or a miss in the cache's statistics.
     func countReads()
-    /// Releases all locks except those on the `storedHash` keys, which are released when they are written.
+    /// Releases all locks except those on the `retained` keys, which are unlocked when they are written.
     func release(except retained: Set<[UInt8]>)
 }
 
@@ -87,23 +87,23 @@ protocol KeyStore: Sendable {
 
     /// Whether the cache supports only reads and plain writes.
     var isStrict: Bool { get }
-    /// Throws the error of ``change(_:_:)`` if the cache is strict.
+    /// If the cache is strict, throws the same error as ``change(_:_:)``, which strict caches do not support.
     func refuseIfStrict() throws
     /// Locks and reads distinct keys. Call it inside `LockedKeys.retrying`. Returns nil if an owner runs a version without key locks.
-    /// - Parameter valueBytesMax: The limit on the values' total size, or nil to skip the values. With nil, a strict cache reads nothing.
+    /// - Parameter valueBytesMax: The limit on the values' total size. If nil, only metadata is read, or nothing in a strict cache.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
     /// Runs the reads of one command under one deadline, unless the cache has a loader.
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
     /// The current cluster time.
     var now: Stamp { get }
-    /// Returns whether completed reads of the keys that began after `stamp` form a consistent snapshot.
+    /// Returns whether the keys are unchanged since `stamp`. If so, completed reads that began after `stamp` form a consistent snapshot.
     func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool
 
     // MARK: Synchronous fast paths that need no other peer
 
     /// Calls `body` with the value and returns true on a hit. Returns false on a miss, and nil if the caller must use ``get(_:)``.
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool?
-    /// Validates a snapshot locally. If this returns false, the caller must use ``areUnchanged(_:since:)``.
+    /// Like ``areUnchanged(_:since:)``, but checks only this peer. If this returns false, the caller must use that method.
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool
     /// Writes the value locally if possible. If this returns false, nothing changed and the caller must use ``set(_:_:ttl:)``.
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool
@@ -114,8 +114,8 @@ protocol KeyStore: Sendable {
 extension KeyStore {
     var failedReads: Int { 0 }
 
-    /// Like ``change(_:_:)``, but if the key's owner rejects the value as too large, removes the old value as this peer would. The owner
-    /// may have a lower size limit than this peer.
+    /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. The owner may have a lower
+    /// size limit than this peer, and both limits should have the same effect.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         var keepsOnOverflow = false
         do {

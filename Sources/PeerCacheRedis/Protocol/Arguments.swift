@@ -49,7 +49,7 @@ package struct Arguments: Sendable {
         }
     }
 
-    /// Returns a copy of an argument.
+    /// Returns a copy of the argument at `index`.
     package func array(_ index: Int) -> [UInt8] { withBytes(index) { Array($0) } }
 
     /// Returns an argument as a slice that shares storage with the input buffer.

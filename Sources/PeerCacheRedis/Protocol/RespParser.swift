@@ -94,7 +94,7 @@ package struct RespParser: Sendable {
                 guard let count = try number(input, "invalid bulk length") else { return false }
                 guard 0...Self.bulkBytesMax ~= count else { throw ProtocolError(reason: "invalid bulk length") }
                 argumentsLeft -= 1
-                // A discarded argument counts too, because its last chunk stays in the buffer as a gap between the other arguments.
+                // Count discarded arguments too, because the last chunk of each stays in the buffer between the other arguments.
                 commandBytes += min(count, limits.argumentBytesMax) + 8
                 if command.problem == nil, commandBytes > limits.commandBytesMax { try drop(&input, .tooLong) }
                 if command.problem != nil {
@@ -121,7 +121,7 @@ package struct RespParser: Sendable {
         }
     }
 
-    /// Discards the command that is being received. The rest of it is skipped, and `problem` is reported once the command is complete.
+    /// Discards the command that is being received. The remaining bytes are skipped, and `problem` is reported at the command's end.
     package mutating func drop(_ input: inout ByteBuffer, _ problem: Arguments.DiscardReason) throws(ProtocolError) {
         if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated multibulk length") }
         if case .argument(let count) = step { step = .skipped(left: count + 2) }

@@ -12,7 +12,7 @@ final class LuaStates: Sendable {
     private static let pooledBytesMax = 1 << 20
     private static let idleMax = 16
 
-    /// One interpreter. `@unchecked Sendable` is safe because only the caller that created it or removed it from ``idle`` uses it.
+    /// One interpreter. `@unchecked Sendable` is safe because its only user is the caller that created it or took it from ``idle``.
     private final class State: @unchecked Sendable {
         let engine: OpaquePointer
 
@@ -41,7 +41,7 @@ final class LuaStates: Sendable {
         case outOfMemory
     }
 
-    /// Returns the script's compilation error. Returns nil if it compiles, or if compiling exceeds a limit, which `EVALSHA` reports later.
+    /// Returns the script's compilation error, or nil if it compiles. Exceeding a limit also gives nil, and `EVALSHA` reports that later.
     func compilationError(in script: Script) -> String? {
         let end = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
         if case .failed(let text) = end { return text }
@@ -136,7 +136,7 @@ extension Reply {
     }
 
     private static func read(_ bytes: inout ByteBuffer) -> Reply {
-        // Read the type as a byte, because in a string it would merge with a following combining mark into one character.
+        // Read the type as a byte, because a `String` would merge it with a following combining mark into one character.
         guard let type = bytes.readInteger(as: UInt8.self) else { return .null }
         let view = bytes.readableBytesView
         guard let end = view.firstIndex(of: 0x0D), let text = bytes.readString(length: end - view.startIndex) else { return .null }

@@ -6,7 +6,6 @@ struct Script: Sendable {
     let text: [UInt8]
     /// The SHA-1 digest of the source, in hexadecimal.
     let digest: String
-    /// The script's native implementation, if there is one.
     let known: KnownScript?
 
     init(_ text: [UInt8], digest: String? = nil) {

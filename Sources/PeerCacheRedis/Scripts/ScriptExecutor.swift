@@ -1,8 +1,8 @@
 internal import NIOCore
 internal import NIOPosix
 
-/// The threads on which scripts are compiled and run. A script can compute for half a second, which would stall every client of an event
-/// loop or many of the application's tasks. All ports in the process share these threads, which start with the first script.
+/// The threads that compile and run scripts. A script can compute for half a second, which would stall an event loop's clients or many of
+/// the application's tasks. All ports in the process share these threads, which start when the first script arrives.
 final class ScriptExecutor: TaskExecutor {
     private static let shared = ScriptExecutor()
 

@@ -3,8 +3,8 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// One invocation of a Lua script with its keys and arguments. It runs as an ``AtomicCommand``, so it may run more than once. Clients
-/// cannot observe that, because a script has no side effects outside its keys.
+/// One invocation of a Lua script with its keys and arguments. The script runs as an ``AtomicCommand``, so it may run more than once.
+/// Clients cannot observe the extra runs, because a script has no side effects outside its keys.
 struct ScriptRun: Sendable {
     let script: Script
     let keys: [[UInt8]]
@@ -17,7 +17,7 @@ struct ScriptRun: Sendable {
     private static let outOfMemory = Reply.error("ERR the script exceeded its memory limit of \(LuaStates.bytesMax >> 20) MiB")
 
     var command: AtomicCommand {
-        // All runs share the time limit.
+        // The script may run several times, and all runs share one time limit.
         let timeLeft = Lock(LuaStates.timeMax)
         return AtomicCommand(
             keys: keys.map { DatabaseKey($0, in: database) }, isReadOnly: isReadOnly, runsScript: true,
