@@ -4,8 +4,8 @@ package import Synchronization
 /// Epoch-based reclamation (Fraser, "Practical lock-freedom", 2004), which lets threads read the near cache without locks or reference
 /// counting while writers remove entries.
 ///
-/// A reader writes the current epoch into its thread's cache line, reads, and then clears the line. A writer tags what it unlinks with the
-/// current epoch, and destroys it once no line contains that epoch or an earlier one.
+/// A reader writes the current epoch into its thread's cache line, reads, and then clears the line. A writer tags each entry that it
+/// unlinks with the current epoch, and destroys the entry once every active reader has a later epoch.
 package struct NearReaders {
     package typealias Line = UnsafeMutablePointer<Atomic<UInt64>>
 
@@ -13,7 +13,7 @@ package struct NearReaders {
     /// Each reader gets two cache lines, because CPUs prefetch them in pairs.
     private static let lineBytes = 128
 
-    /// The readers' lines, followed by one for the current epoch.
+    /// The memory of one cache line per reader, followed by a line that holds the current epoch.
     private let base: UnsafeMutableRawPointer
 
     init() {
@@ -30,9 +30,9 @@ package struct NearReaders {
     @inline(__always)
     private var epoch: Line { line(Self.lineCount) }
 
-    /// Begins a read. Nothing that this thread can reach is destroyed until it calls ``leave(_:)``. In between, it must not suspend or run
-    /// user code, except to copy a value.
-    /// - Returns: `nil` if another thread is using the same line. The caller must then take a lock instead.
+    /// Begins a read. Every entry that this thread can reach stays alive until the thread calls ``leave(_:)``. In between, the thread must
+    /// not suspend or run user code, except to copy a value.
+    /// - Returns: `nil` if another thread is using this thread's cache line. The caller must then take a lock instead.
     @inline(__always)
     package func enter() -> Line? {
         let line = line(Int(truncatingIfNeeded: peercache_thread_number()) & (Self.lineCount &- 1))
@@ -45,7 +45,7 @@ package struct NearReaders {
         return line
     }
 
-    /// Ends a read. This uses a fence, because the optimiser moves the retain of a value that was read past a releasing store.
+    /// Ends a read. A fence is needed, because the optimiser would move the caller's retain of the value past a releasing store.
     @inline(__always)
     package func leave(_ line: Line) {
         atomicMemoryFence(ordering: .releasing)

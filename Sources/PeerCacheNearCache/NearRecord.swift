@@ -71,13 +71,13 @@ struct NearRecord {
     }
 
     /// A cache index and key, packed into a record's last three words. The first word has the cache index, the key's length and key bytes
-    /// 16 to 19. The second has bytes 0 to 7 or the address of a long key, and the third has bytes 8 to 15. Names are compared as whole
+    /// 16 to 19. The second has bytes 0 to 7 or the address of a long key, and the third has bytes 8 to 15. Keys are compared as whole
     /// words, because loading single bytes from words that were just stored stalls the CPU.
     struct PackedKey {
         fileprivate(set) var words: (UInt64, UInt64, UInt64)
         private let key: UnsafeRawBufferPointer
 
-        /// - Parameter key: It must outlive this value. If it exceeds ``NearRecord/inlineKeyBytesMax`` bytes, only its length is packed.
+        /// - Parameter key: Must outlive this value. If the key exceeds ``NearRecord/inlineKeyBytesMax``, only its length is packed.
         @inline(__always)
         init(cache: UInt16, key: UnsafeRawBufferPointer) {
             self.key = key

@@ -10,7 +10,7 @@ struct NearShard {
     static let stride = (stateOffset + MemoryLayout<State>.size + 127) & ~127
     /// After this many second chances, CLOCK ignores reference bits, so that an insertion does not scan the whole shard.
     private static let chancesMax = 64
-    /// A new entry is rejected once the clock hand has passed this many records that are used more often.
+    /// A new entry is rejected once the CLOCK hand has skipped this many records that are used more often than the new key.
     private static let hotterVictimsMax = 8
 
     /// The state that the shard's lock protects.
@@ -23,7 +23,7 @@ struct NearShard {
         fileprivate let watermarks: UnsafeMutableBufferPointer<Watermark>
     }
 
-    /// The invalidation watermark of a hash range, with the highest invalidated stamp and the number of invalidations.
+    /// The invalidation watermark of a hash range. It holds the highest invalidated stamp and the number of invalidations.
     struct Watermark {
         var stamp = Stamp.zero
         var raises: UInt32 = 0
@@ -105,7 +105,6 @@ struct NearShard {
         state.pointee.watermarks[index].stamp = max(state.pointee.watermarks[index].stamp, stamp)
     }
 
-    /// Resets the stamps of all watermarks.
     func resetWatermarks() {
         for index in 0..<state.pointee.watermarks.count { state.pointee.watermarks[index].stamp = .zero }
     }
@@ -173,7 +172,7 @@ struct NearShard {
         }
     }
 
-    /// Examines the next `budget` records and removes those that are no longer valid. Returns whether it reached the end.
+    /// Examines the next `budget` records and removes the invalid ones. Returns whether the sweep has reached the end of the shard.
     func sweep(_ budget: inout Int, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Bool {
         while budget > 0, state.pointee.sweepPosition < count {
             budget -= 1
@@ -206,7 +205,7 @@ struct NearShard {
         sequence.pointee.store(before &+ 2, ordering: .releasing)
     }
 
-    /// Moves the last record into a gap. Call this only inside a write section, or on a table that has not been published.
+    /// Moves the last record into the vacated `position`. Call this only inside a write section, or before the table is published.
     private func fill(_ position: Int) {
         state.pointee.count -= 1
         guard position != count else { return }

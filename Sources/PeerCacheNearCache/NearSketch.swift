@@ -1,7 +1,7 @@
 /// Estimates how often each key was used recently, for admission to the near cache (TinyLFU: Einziger, Friedman and Manes, 2017).
 ///
-/// This count-min sketch has sixteen 4-bit counters, or 8 bytes, for each record that fits the shard's table. A use increments four
-/// counters, which saturate at 15. After ten uses per record, all are halved, so that old popularity fades. The owner must deallocate it.
+/// This count-min sketch has sixteen 4-bit counters for each record that fits the shard's table. A use increments four counters, which
+/// saturate at 15. After ten uses per record, all counters are halved, so that old popularity fades. The shard must deallocate the sketch.
 struct NearSketch {
     private var words = Self.allocate(NearTable.slotsMin / 2)
     private var additions = 0

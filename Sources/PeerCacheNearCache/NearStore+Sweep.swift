@@ -4,9 +4,9 @@ internal import Synchronization
 extension NearStore {
     private static let sweepPerLock = 256
 
-    /// Examines the next `entriesMax` entries, and drops those that are expired, stale or cleared. Returns how many it dropped.
+    /// Examines the next `entriesMax` entries, and drops the expired, stale and cleared ones. Returns the number of dropped entries.
     ///
-    /// Each call resumes where the last one stopped, so repeated calls visit every entry, except those that a removal moves meanwhile.
+    /// Each call resumes where the previous call stopped. An entry is missed only if a removal moves it to a position already examined.
     /// - Parameter nowMilliseconds: The time on the monotonic clock.
     /// - Complexity: O(`entriesMax`). The lock is released after at most 256 entries.
     @discardableResult

@@ -30,11 +30,11 @@ extension NearStore {
     ///   - encodedBytes: The size of the encoded value. The entry's cost is this plus the key's length and ``overheadBytes``.
     ///   - expires: The expiry on the same clock as `nowMilliseconds`, or `UInt64.max` for none.
     ///   - nowMilliseconds: The time on the monotonic clock.
-    ///   - token: The result of ``token(hash:cache:)`` from before the request to the owner. If the key's hash range has had no
-    ///     invalidation since, its watermark is ignored. Otherwise watermarks would reject the old stamps of rarely written keys forever.
-    ///     If the slot has been marked as possibly stale since, the value is rejected.
-    ///   - isWrite: Whether this process wrote the value, which is then always admitted. A value that was read is only admitted if its key
-    ///     is used at least as often as the victim's, so that a scan of cold keys does not flush the store.
+    ///   - token: The result of ``token(hash:cache:)`` from before the value was requested. The invalidation watermark applies only if the
+    ///     key's hash range was invalidated during the request, because it would otherwise reject rarely written keys forever. The value is
+    ///     also rejected if its slot was marked as possibly stale during the request.
+    ///   - isWrite: Whether this process wrote the value. Written values are always admitted. A value that was read is admitted only if its
+    ///     key is used at least as often as the entry it would evict, so that a scan of cold keys does not flush the store.
     /// - Complexity: O(1) plus the evictions, of which at most 64 happen without releasing the lock. This method allocates.
     package func insert(
         _ object: AnyObject, hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, encodedBytes: Int, stamp: Stamp, expires: UInt64,
@@ -45,7 +45,7 @@ extension NearStore {
         let key = Key(hash: hash, cache: cache, bytes: key)
         var out = NearRetired()
         defer { retire(out) }
-        // Other threads may take the room that was freed, so retry a bounded number of times.
+        // Other threads may take the room that an eviction frees, so retry a bounded number of times.
         for round in 0..<4096 {
             let attempt = attempt(
                 object, key, charge: charge, stamp: stamp, expires: expires, nowMilliseconds: nowMilliseconds, token: token,
@@ -103,8 +103,8 @@ extension NearStore {
         fileprivate let epoch: UInt16
     }
 
-    /// Returns a token that changes whenever the key's hash range is invalidated or its slot or cache may be stale. Get it before sending
-    /// the request, and pass it to ``insert(_:hash:cache:key:encodedBytes:stamp:expires:nowMilliseconds:token:isWrite:)``.
+    /// Returns a token that changes whenever the key's hash range is invalidated or its slot or cache may be stale. Get the token before
+    /// requesting the value, and pass it to ``insert(_:hash:cache:key:encodedBytes:stamp:expires:nowMilliseconds:token:isWrite:)``.
     package func token(hash: UInt64, cache: UInt16) -> Token {
         let shard = shard(of: hash)
         shard.lock.lock()
@@ -114,7 +114,7 @@ extension NearStore {
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
     ///
-    /// All keys in the same 1/4,096 of the hashes share the watermark. Their entries stay, but their older values are also rejected.
+    /// Each watermark covers 1/4,096 of the hashes. Other keys in that range keep their entries, but their older inserts are rejected.
     /// - Returns: Whether an entry was dropped.
     @discardableResult
     package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp) -> Bool {
@@ -150,7 +150,7 @@ extension NearStore {
 extension NearStore {
     private static let evictionsPerLock = 64
 
-    /// Returns whether an entry is small enough. It may take an eighth of the limit, so that one insertion cannot empty the store.
+    /// Returns whether an entry takes at most an eighth of the limit. This cap keeps one insertion from emptying the store.
     private func isAllowed(_ charge: Int) -> Bool {
         charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0
     }
@@ -173,8 +173,8 @@ extension NearStore {
         }
     }
 
-    /// Returns whether a shard has at least the average number of entries. Smaller shards evict from the others, which balances the shards
-    /// and lets a store with fewer entries than shards work.
+    /// Returns whether a shard has at least the average number of entries. An insertion into a smaller shard evicts from another shard.
+    /// This balances the shards, and lets a store work even if it has fewer entries than shards.
     private func hasAtLeastAverageCount(_ shard: NearShard) -> Bool {
         shard.count > 0 && shard.count << shardBits >= entries.load(ordering: .relaxed)
     }
@@ -217,7 +217,7 @@ extension NearStore {
 // MARK: Reclamation
 
 extension NearStore {
-    /// A writer yields to preempted readers at most this many times, and only while retired entries exceed 1/`retiredCostDivisor` of the limit.
+    /// A writer whose unlinked entries exceed 1/`retiredCostDivisor` of the limit yields up to this many times, so that readers can finish.
     private static let waitsMax = 32
     private static let retiredCostDivisor = 16
 

@@ -10,9 +10,9 @@ internal import Synchronization
 /// The store is thread-safe and type-erased, and it reads no clock. A hit takes no lock and does no reference counting. Removed objects are
 /// released outside the locks, because their `deinit` is user code that may call the store.
 ///
-/// The owner of a key decides which value is current. This store only ensures that a response that was in flight cannot restore an
-/// invalidated value. Each entry also records its slot's epoch from the time of the request. If the process may have missed an
-/// invalidation, it increments the epoch, which turns all entries of the slot into misses at once.
+/// The owner of a key decides which value is current. This store only ensures that a delayed response cannot restore an invalidated value.
+/// Each slot has a counter, its *epoch*, and an entry is valid only while the epoch is the same as when its value was requested. If the
+/// process may have missed an invalidation, it increments the epoch, which turns all entries of the slot into misses at once.
 package final class NearStore: @unchecked Sendable {  // All state is atomic or protected by a lock.
     /// The bytes charged per entry for its record, index slot, reference bit and sketch counters. The key's allocation and the object's
     /// header are not charged separately, because the encoded size is only an estimate of the object's size anyway.
@@ -25,7 +25,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     package struct Limits: Sendable, Hashable {
         /// The maximum number of entries, up to `Int32.max`. Zero disables the store.
         package var entriesMax: Int
-        /// The maximum total of the encoded values, the keys and ``NearStore/overheadBytes``, in bytes. One entry may take an eighth.
+        /// The maximum total bytes of encoded values, keys and ``NearStore/overheadBytes``. One entry may take at most an eighth.
         package var costMax: Int
 
         /// Creates limits, and clamps them to the allowed ranges.
@@ -46,8 +46,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     private let base: UnsafeMutableRawPointer
     /// The clock up to which each cache has been cleared. Entries at or below it are misses.
     let clearWatermarks: UnsafeMutablePointer<Atomic<UInt64>>
-    /// The epochs of the slots and of the caches. An entry records the sum of the two, and is a miss once that sum has changed. The sum
-    /// wraps around after 65,536 changes, but by then a sweep has removed the entry.
+    /// A counter for each slot and each cache, incremented when their entries may be stale. An entry records the sum of its slot's and its
+    /// cache's counter, and is a miss once the sum changes. The sum wraps after 65,536 changes, but by then a sweep has removed the entry.
     private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     package let readers = NearReaders()
@@ -99,7 +99,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         package let expires: UInt64
         /// The clock of the entry's stamp.
         package let clock: UInt64
-        /// The reader's line, or `nil` if the lookup took the lock and retained the object instead.
+        /// The cache line that marks this read as active, or `nil` if the lookup took the lock and retained the object instead.
         package let line: NearReaders.Line?
     }
 
@@ -152,7 +152,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         if let line { readers.leave(line) } else { Unmanaged<AnyObject>.fromOpaque(object).release() }
     }
 
-    /// Takes over a reference to an object outside the store, and releases it once no reader of ``readers`` can see the object.
+    /// Takes ownership of a reference to an external object, and releases the reference once no reader in ``readers`` can see the object.
     package func retire(object: Unmanaged<AnyObject>) { retire(NearRetired(objects: [object])) }
 
     /// Returns a key's object, or `nil` if it has no valid entry. This retains the object, so it is not meant for hot paths.
@@ -172,7 +172,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     // MARK: Missed invalidations
 
-    /// Returns a key's current epoch. Cache indices from ``cachesMax`` on need none, because their watermark rejects all entries.
+    /// Returns the sum of a key's slot epoch and cache epoch. Caches from ``cachesMax`` on have no epoch, because they store no entries.
     @inline(__always)
     func epoch(of hash: UInt64, in cache: UInt16) -> UInt64 {
         let cacheEpoch = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
@@ -192,17 +192,17 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     // MARK: Cache watermarks
 
-    /// Returns the clock up to which a cache was cleared. Ignoring the stamp's origin can only cause a harmless extra miss.
+    /// Returns the clock up to which a cache was cleared. The origin of the clear's stamp is ignored, which at worst causes an extra miss.
     @inline(__always)
     func clearWatermark(_ cache: UInt16) -> UInt64 {
         Int(cache) < Self.cachesMax ? clearWatermarks[Int(cache)].load(ordering: .relaxed) : .max
     }
 
-    /// Clears a cache in O(1). Entries at or below `stamp` become misses, and such values are rejected from now on. The entries keep their
+    /// Clears a cache in O(1). Entries at or below `stamp` become misses, and inserts at or below it are rejected. The entries keep their
     /// memory until they are swept or evicted. The watermark never decreases.
     package func raiseClearWatermark(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
-        // `Atomic.max` is not used because it compares as signed, so it would ignore the highest stamp.
+        // `Atomic.max` is not used because it compares as signed, so it would ignore a clock whose top bit is set.
         let watermark = clearWatermarks + Int(cache)
         var seen = watermark.pointee.load(ordering: .relaxed)
         while seen < stamp.clock {

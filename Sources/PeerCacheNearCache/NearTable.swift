@@ -48,8 +48,8 @@ struct NearTable {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4))).assumingMemoryBound(to: Atomic<UInt64>.self)
     }
 
-    /// The reference bits of CLOCK, which hits set and the hand clears. They are outside the records, because readers write them. A bit
-    /// that is set while its record moves may be lost, or credited to another record.
+    /// The reference bits of CLOCK. A hit sets a bit, and the eviction scan clears it. The bits are outside the records, because readers
+    /// write them. A bit that is set while its record moves may be lost, or credited to another record.
     @inline(__always)
     var referenceBits: UnsafeMutablePointer<Atomic<UInt8>> {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 8))).assumingMemoryBound(to: Atomic<UInt8>.self)
@@ -132,7 +132,7 @@ struct NearTable {
         return false
     }
 
-    /// Updates the index slot of the record at `position` to refer to `other`, or empties the slot if `other` is `nil`.
+    /// Points a record's index slot from `position` to the new position `other`, or empties the slot if `other` is `nil`.
     func redirect(_ tag: UInt32, from position: Int, to other: Int?) {
         let wanted = Self.slot(tag, position)
         var at = Int(tag) & mask

@@ -10,7 +10,7 @@ package final class NearTags: Sendable {
     private let cache: CacheIndex
     private let clock: UInt64
     private let log: TagRemovalLog
-    /// The latest version of the log in which none of the tags was removed.
+    /// The latest version of the removal log at which this entry was found to be valid.
     private let checkedVersion: Atomic<UInt64>
 
     /// Returns nil if one of the tags has already been removed.
@@ -26,7 +26,7 @@ package final class NearTags: Sendable {
     package func isCurrent() -> Bool {
         let version = log.version, checked = TagRemovalLog.Version(rawValue: checkedVersion.load(ordering: .relaxed))
         if version == checked { return true }
-        // Completeness is checked last, because the log may discard a matching record during the lookup.
+        // Call `isComplete` last, because the log may discard a matching record while `isRemoved` runs.
         if log.isRemoved(tags, in: cache, clock: clock) { return false }
         guard log.isComplete(since: checked) || clock > log.discardedClock(in: cache) else { return false }
         checkedVersion.store(version.rawValue, ordering: .relaxed)

@@ -3,7 +3,7 @@ internal import Synchronization
 
 /// The metadata of one 16 KiB page. It is protected by the lock of the shard that owns the page, or by the pool's lock.
 struct PageRecord {
-    /// The links of the page's list, which belongs to a size class, the pool or the decommitted pages. Zero ends the list.
+    /// The links of the list that contains this page: a size class's list, the pool or the decommitted pages. Zero ends the list.
     var next: UInt32 = 0
     var previous: UInt32 = 0
     /// The head of the free list, as an offset in the page divided by 8, or ``none`` if the only free items have never been used.
@@ -40,8 +40,8 @@ extension UnsafeMutablePointer<PageRecord> {
 /// Page n starts at `base` + n × 16 KiB, and numbering starts at 1, so offset 0 is never valid. Memory is charged to the budget before it
 /// is committed. Free pages in the pool stay charged, because they are still resident.
 ///
-/// Memory is committed and decommitted in *units*. A unit is one page, or one system page if that is larger. It is only returned to the
-/// system when all its pages are free.
+/// Memory is committed and decommitted in *units*. A unit is one page, or one system page if that is larger. A unit is returned to the
+/// system only when all its pages are free.
 struct Arena: ~Copyable {
     static let pageBytes = 16 << 10
     /// The bytes charged for a page, including its record.
@@ -108,7 +108,7 @@ struct Arena: ~Copyable {
         source.release(recordMemory)
     }
 
-    /// Offsets from the first page up to this one can be read without a fault, whichever shard owns them. The value never decreases.
+    /// The end of the range of offsets that any thread can read without a page fault. The value never decreases.
     var readableEnd: Int {
         @inline(__always) get { readable.load(ordering: .acquiring) }
     }
@@ -129,12 +129,12 @@ struct Arena: ~Copyable {
             guard pool.freeCount > 0 || refill(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
         }
-        // Lock-free readers of the page's previous shard must see that the old data was removed before they see any new data.
+        // A lock-free reader may still be reading this page. If it sees new data here, it must also see that the old data was removed.
         atomicMemoryFence(ordering: .acquiringAndReleasing)
         return page
     }
 
-    /// Returns a page to the pool. Nothing in the page may still be reachable.
+    /// Returns a page to the pool. The caller must already have unlinked everything in the page.
     func free(_ page: UInt32) {
         pool.withLock { pool in
             pool.freeCount += 1
@@ -200,7 +200,7 @@ struct Arena: ~Copyable {
         return true
     }
 
-    /// Decommits free units until the budget has room for `bytes`, or none is left. If `bytes` is 0, the goal is to get within the limit.
+    /// Decommits free units until the budget has room for `bytes` more, or no free unit is left. Pass 0 to get back within the limit.
     /// - Returns: The number of pages returned to the system.
     func trim(_ budget: borrowing ByteBudget, for bytes: Int = 0) -> Int {
         pool.withLock { pool in
@@ -209,7 +209,7 @@ struct Arena: ~Copyable {
                 let page = pool.freeUnits
                 records.unlink(page, from: &pool.freeUnits)
                 if extentPages * Self.pageBytes >= PageSource.alignment {
-                    // This is only needed for extents of 2 MiB, because smaller ones are never backed by huge pages.
+                    // Huge pages only have to be disabled for extents of 2 MiB, because smaller extents never use them.
                     let start = (Int(page) - 1) / extentPages * extentPages
                     source.forbidHugePages(base + (start + 1) * Self.pageBytes, min(extentPages, pool.committed - start) * Self.pageBytes)
                 }

@@ -17,8 +17,8 @@ package struct BucketSummary: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// Returns whether the two buckets have different entries. Only time units that begin above both watermarks are compared, because
-    /// either replica may have evicted older entries. Replicas that evict often therefore compare only recent writes.
+    /// Returns whether the two buckets have different entries. Only entries from time intervals that begin above both eviction watermarks
+    /// are compared, because either replica may have evicted older entries. Replicas that evict often therefore compare only recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
         let local = digest.advanced(to: newest), others = other.digest.advanced(to: newest)
@@ -68,14 +68,14 @@ extension ByteStore {
         var digest = BucketDigest()
         let watermark = readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, _, info, _ in
             guard isCompared(id.cache) else { return }
-            // Peers of commit a5176cb count a value with tags as a removal here, and the digests must match theirs.
+            // Older peers (commit a5176cb) hash a tagged value as if it were a tombstone. Do the same, so that the digests match.
             digest.toggle(
                 hash: UInt32(truncatingIfNeeded: id.hash >> 32), stamp: info.stamp, isTombstone: info.isTombstone || info.tagCount > 0)
         }
         return watermark.map { BucketSummary(index: bucket, watermark: $0, digest: digest) }
     }
 
-    /// Removes the entry with this stamp without raising the watermark, which would reject an older entry that replaces it.
+    /// Removes a key's entry if it has this stamp. The eviction watermark stays unchanged, so that an older entry can take its place.
     package func discard(_ id: KeyID, _ key: UnsafeRawBufferPointer, stamp: Stamp) {
         shard(of: id).pointee.withLock { shard in
             let handle = shard.find(id, key)
@@ -87,7 +87,7 @@ extension ByteStore {
 
     /// Returns the stamp below which this store may have invalidated a key of a versioned cache.
     ///
-    /// Merges raise the eviction watermark too, so it counts only up to the last invalidation that this store has applied.
+    /// This is the eviction watermark, capped at the cache's latest invalidation, because merging replicas also raises the watermark.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
         shard(of: id).pointee.withLock { min($0.settledWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }

@@ -3,7 +3,7 @@ internal import Synchronization
 
 extension ByteStore {
     /// Registers a cache and returns its index. Registering the same name again returns the same index.
-    /// A new cache takes about 200 bytes, and every 16th another 256 plus 512 per shard. Values are evicted to make room if necessary.
+    /// A cache takes about 200 bytes. Every 16th cache also takes 256 bytes plus 512 per shard. Values are evicted to make room if needed.
     /// - Throws: If the name exceeds 128 bytes of UTF-8, there are already 4,096 caches, or there is no room. The store is then unchanged.
     package func register(_ cache: String) throws(StoreError) -> CacheIndex {
         let bytes = cache.utf8.count
@@ -17,9 +17,9 @@ extension ByteStore {
         }
     }
 
-    /// Marks a cache's values as reloadable from a data source. They are then evicted before the values that exist only in the cache, as
-    /// long as those take at most half of the memory of all values. The first call for a cache takes time in proportion to the entries.
-    /// - Throws: If there is no room for the additional lists. Nothing has changed then.
+    /// Marks a cache's values as reloadable from a data source. Reloadable values are evicted first, unless non-reloadable values take more
+    /// than half of the memory of all values. The first call for a cache takes O(entries).
+    /// - Throws: If there is no room for the additional eviction lists. The store is then unchanged.
     package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
         try reloadableCaches.withLock { (caches) throws(StoreError) in
             if caches.contains(cache) { return }

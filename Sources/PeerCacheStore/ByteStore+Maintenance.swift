@@ -6,7 +6,7 @@ extension ByteStore {
     struct SweepState: Sendable {
         /// The next shard to evict from after the limit was lowered, or to collect tombstones from.
         var hand = 0
-        /// The values of ``ByteStore/clearCount`` at the start of the current pass over all shards, and of the last completed pass.
+        /// The value of ``ByteStore/clearCount`` when the current pass began. `clearCountSwept` is the same for the last completed pass.
         var clearCountAtPassStart = 0
         var clearCountSwept = 0
         /// The shard that the current pass has reached. The pass is complete at ``ByteStore/shardCount``.
@@ -43,8 +43,8 @@ extension ByteStore {
         }
     }
 
-    /// Changes the memory limit. It applies to allocations at once, and ``sweep(now:bytesMax:)`` frees any excess later. The limit is
-    /// raised to the store's minimum, which is 1 to 8 MiB depending on the initial limit, and at least 64 KiB per shard.
+    /// Changes the memory limit. The new limit applies to allocations at once, and ``sweep(now:bytesMax:)`` frees any excess later. Lower
+    /// values are clamped to the store's minimum, which is 1 to 8 MiB depending on the initial limit, and at least 64 KiB per shard.
     package func setLimit(_ bytes: Int) {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(minimumLimit, bytes))
@@ -97,7 +97,7 @@ extension ByteStore {
         return false
     }
 
-    /// Shrinks sketches that have become too large, and grows those that were refused memory earlier, evicting values if necessary.
+    /// Shrinks oversized frequency sketches, and grows sketches whose earlier allocation failed, evicting values if necessary.
     private func resizePolicyTables(_ left: inout Int) -> Bool {
         for number in 0..<shardCount {
             let memory = BudgetedMemory(shared)

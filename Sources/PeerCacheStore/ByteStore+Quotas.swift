@@ -6,8 +6,8 @@ extension ByteStore {
 
     /// Limits the memory of a cache's values, including entry overhead and rounding, and evicts the excess. Unknown caches are ignored.
     ///
-    /// A quota is an upper limit and reserves nothing, so other caches can still evict this cache's values. Each concurrent write may
-    /// exceed the quota by its own entry until it returns. A value that is larger than the quota is not stored.
+    /// A quota is an upper limit and reserves nothing, so other caches can still evict this cache's values. While writes are in progress,
+    /// the cache may exceed its quota by one entry per write. A value that is larger than the quota is not stored.
     /// - Parameter bytes: The quota, or `nil` to remove it. Values below ``quotaMin`` are raised to that minimum.
     /// - Throws: If 64 caches already have a quota, or if there is no room. The store is then unchanged.
     /// - Complexity: O(entries) under each shard's lock if a quota is added or removed, and otherwise O(evicted entries).

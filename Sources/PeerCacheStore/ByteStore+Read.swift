@@ -62,7 +62,7 @@ extension ByteStore {
     private func copyInSteps(
         _ id: KeyID, _ key: UnsafeRawBufferPointer, _ info: EntryInfo, _ part: Range<Int>, to start: UnsafeMutableRawPointer
     ) -> Bool {
-        // Each step walks the chain from its start. With at most 16 steps, that costs no more than about eight full walks.
+        // Each step walks the value's chain of chunks from the start. With at most 16 steps, that costs about eight full walks at most.
         let step = max(Self.stepBytes, part.count / 16)
         var position = part.lowerBound
         while position < part.upperBound {
@@ -82,7 +82,7 @@ extension ByteStore {
     // MARK: Visiting
 
     /// Calls `body` with the value, and records the hit for the eviction policy. For values of about 1,000 to 4,000 bytes, `body` runs
-    /// under the shard's lock. Otherwise it receives a copy, which is on the heap for longer values.
+    /// under the shard's lock. Shorter values are copied to the stack first, and longer values to the heap.
     ///
     /// This hot path is not generic, so that a hit is as fast as ``copy(_:_:into:now:withTags:)``. A generic result makes it five times
     /// slower, because Swift 6.3.1 does not specialise the method even if it is inlinable.
@@ -192,7 +192,7 @@ struct OptimisticRead {
     var expiry: UInt32 = 0
     var clock: UInt64 = 0
     var origin: UInt32 = 0
-    /// The entry's cache index, state and era, packed as in `EntryRef`.
+    /// The entry's cache index, state and time of last use (see ``EraClock``), packed as in `EntryRef`.
     var tail: UInt32 = 0
 
     private var state: EntryRef.State { EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)) }

@@ -19,7 +19,7 @@ extension ByteStore {
     /// Estimates how the hit count would change with half and with double the memory.
     /// - Parameter memory: The current statistics of this store.
     package func missRatioEstimate(_ memory: StoreStatistics) -> MissRatioEstimate {
-        // Overhead such as partly filled pages and sketches is proportional to the limit. The fixed tables are not.
+        // Overhead such as partly filled pages and sketches scales with the limit. The fixed tables do not, so they are subtracted.
         let rest = Double(max(0, memory.counted - memory.charged - fixedBytes)) / Double(max(1, memory.limit))
         // Caches with a quota are not sampled, and their size does not depend on the limit.
         let bounded = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }
@@ -50,7 +50,7 @@ extension Shard {
         return order.removalCauses.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { RemovalRecord(cause: $0.cause, at: $0.at) }
     }
 
-    /// Returns why reads miss this entry, or `nil` if it is readable or records an absent value.
+    /// Returns why reads miss this entry. Returns `nil` if the entry is readable, or records that the loader found no value.
     func causeIfUnreadable(_ entry: EntryRef, now: Tick) -> RemovalCause? {
         if entry.state.isTombstone { return .removed }
         if entry.isAbsence { return nil }
@@ -58,7 +58,7 @@ extension Shard {
         return entry.isExpired(at: now) ? .expired : nil
     }
 
-    /// Returns the cause to record when the entry is dropped, or `nil` if the entry records an absent value.
+    /// Returns the cause to record when the entry is dropped, or `nil` if the entry records that the loader found no value.
     func cause(of entry: EntryRef, _ reason: DropReason) -> RemovalCause? {
         if let cause = causeIfUnreadable(entry, now: now) { return cause }
         if entry.isAbsence { return nil }
@@ -69,7 +69,7 @@ extension Shard {
         }
     }
 
-    /// Reports a write to the miss ratio models if the key is sampled. Caches with a quota are left out, because they cannot grow.
+    /// Reports a write to the miss ratio estimator if the key is sampled. Caches with a quota are skipped, because their size is fixed.
     @inline(__always)
     func recordSample(of request: WriteRequest, _ entry: EntryRef, _ expiry: Tick?) {
         let hash = request.id.hash, sample = shared.sample

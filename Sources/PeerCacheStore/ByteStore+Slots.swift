@@ -6,7 +6,7 @@ extension ByteStore {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.slots.adopt(slot.index) }
     }
 
-    /// Like ``adopt(_:)`` for every slot. Use it if this peer owns all slots and no other peer has data for them.
+    /// Like ``adopt(_:)`` for every slot. Call this if this peer owns all slots and has no data to receive from other peers.
     package func adoptAll() {
         for number in 0..<shardCount { cells[number].withLock { $0.slots.adoptAll() } }
     }

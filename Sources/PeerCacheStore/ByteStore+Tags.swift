@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Tag removal in the store: it maintains the ``TagRemovalLog`` within the memory limit, and sweeps out the values that the log has removed.
+/// Implements tag removal. These methods keep the ``TagRemovalLog`` within the memory limit, and drop the values whose tags were removed.
 extension ByteStore {
     private static let tagSlotsMin = 128, tagSlotsMax = 1 << 17
     /// The sweep releases a shard's lock after it has examined about this many entries and tags.
@@ -8,14 +8,14 @@ extension ByteStore {
 
     package var tagLog: TagRemovalLog { shared.tags.pointee }
 
-    /// Removes the values that have one of the tags and are not newer than its record. They are misses as soon as this returns.
+    /// Removes every value that has a record's tag and is not newer than that record. The values are misses as soon as this returns.
     ///
-    /// This takes constant time for each record, unless records arrive faster than ``sweepRemovedTags(workMax:)`` makes room for them. The
-    /// caller then finishes the sweep itself.
+    /// This normally takes constant time per record. If the log fills up faster than ``sweepRemovedTags(workMax:)`` can make room, this
+    /// method first finishes the sweep on the calling thread.
     package func removeTags(_ records: some Sequence<TagRemovalRecord>, in cache: CacheIndex) {
         let log = tagLog
         for record in records where record.clock > 0 {
-            // The lock is released after each step, so that removals of tags that already have a record do not wait for a whole sweep.
+            // Release the lock after each step of a sweep, so that other removals can update existing records without waiting for its end.
             var isInserted = false
             while !isInserted {
                 log.maintenance.withLock { maintenance in
@@ -26,8 +26,8 @@ extension ByteStore {
         }
     }
 
-    /// Drops every stored value of a cache that has any tag and is not newer than `clock`. This is the fallback for a peer that has missed
-    /// removals whose records no longer exist. It takes time in proportion to the number of entries in the store.
+    /// Drops all tagged values of a cache up to `clock`, in O(entries in the store). This is the fallback for a peer that has missed tag
+    /// removals and cannot fetch them, because their records have been discarded.
     package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
         if tagLog.hasDroppedAll(in: cache, through: clock) { return }
         defer { tagLog.noteDroppedAll(in: cache, through: clock) }
@@ -37,7 +37,7 @@ extension ByteStore {
         }
     }
 
-    /// Continues the sweep that lets the log discard its previous generation. Call it regularly.
+    /// Continues to drop values whose tags were removed, so that the ``TagRemovalLog`` can discard its older records. Call this regularly.
     /// - Parameter workMax: About how many entries and tags to examine.
     package func sweepRemovedTags(workMax: Int) {
         for _ in 0..<max(1, workMax / Self.tagSweepWorkPerLock) {
@@ -52,8 +52,8 @@ extension ByteStore {
 
     // MARK: Memory of the log
 
-    /// Doubles the current generation, up to a 64th of the store's limit. At that size it sweeps one more slice of the store, and
-    /// rotates the generations when the sweep is complete.
+    /// Doubles the log's current generation, up to a 64th of the store's limit. Once the generation has that size, each call sweeps one
+    /// more slice of the store instead, and the call that completes the sweep starts a new generation.
     private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
         let log = tagLog, slotCount = log.slotCount
         let slotsMax = min(Self.tagSlotsMax, shared.budget.pointee.limit / 64 / TagRemovalTable.slotBytes)
@@ -71,14 +71,14 @@ extension ByteStore {
     /// Takes memory from the budget, and evicts values if that is necessary.
     func reserveForTags(_ bytes: Int) {
         while !shared.budget.pointee.reserve(bytes) {
-            // A removal must not be lost. If nothing can be evicted now, the regular sweep restores the limit later.
+            // A tag removal must not be lost, so exceed the limit if eviction fails. The regular sweep frees the excess later.
             do { try makeRoom(forFixed: bytes) } catch { return shared.budget.pointee.forceReserve(bytes) }
         }
     }
 
     // MARK: Sweeping
 
-    /// Sweeps one slice of the store. Returns whether more is left.
+    /// Drops values with removed tags from one range of key hashes. Returns whether any ranges remain.
     private func continueTagSweep(_ maintenance: inout TagRemovalLog.Maintenance) -> Bool {
         maintenance.sweepCursor = maintenance.sweepCursor.flatMap { dropTaggedValues(from: $0) { $0.hasRemovedTag($1) } }
         return maintenance.sweepCursor != nil
@@ -102,8 +102,8 @@ extension Shard {
 
     /// Whether a value must be discarded because it arrives after one of its tags was removed.
     ///
-    /// Discarding raises the bucket's eviction watermark, which would reject older values of other keys in the same transfer. So a written or
-    /// transferred value is stored, as a miss, as long as a later sweep is sure to find it.
+    /// A written or transferred value is stored anyway if a later sweep is sure to drop it, and reads miss it until then. Discarding it
+    /// would raise the bucket's eviction watermark, and so reject older values of other keys that are still being transferred.
     @inline(never)
     func mustDiscardForRemovedTag(_ request: WriteRequest, _ stamp: Stamp) -> Bool {
         let log = shared.tags.pointee

@@ -5,7 +5,7 @@ extension ByteStore {
     /// The maximum number of attempts to make room before a write is discarded. A few are enough, unless other writers keep taking the
     /// memory that was freed.
     private static let roundsMax = 4096
-    /// The number of attempts in which a writer prefers to evict older values of other shards before those of its own shard.
+    /// For this many attempts, a writer prefers evicting from another shard that has much older values to evicting from its own shard.
     private static let donorRoundsMax = 4
 
     /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.discarded`. That happens if
@@ -14,9 +14,9 @@ extension ByteStore {
     ///   - tags: The value's tags, encoded as in ``ValueTags/bytes``.
     ///   - ttl: The lifetime from the stamp's time, or `nil` for no expiry. It is rounded down to 64 ms and capped at about four years.
     ///   - now: The current time on the clock that `mint` uses.
-    ///   - mint: Receives the key's latest known stamp and returns the new stamp. It is called once, under the shard's lock, unless the
-    ///     result is `.notReplica`. If it returns `nil` or a stamp that is not higher, nothing changes except for evictions to make room.
-    /// - Returns: The result and the new stamp, which is ``Stamp/zero`` for `.notReplica` and `.refused`.
+    ///   - mint: Receives the key's latest known stamp and returns a higher one. It is called once, under the shard's lock, unless the
+    ///     result is `.notReplica`. If it returns `nil` or too low a stamp, nothing is written, but other entries may have been evicted.
+    /// - Returns: The result and the new stamp, which is ``Stamp/zero`` for `.notReplica` and `.aborted`.
     package func set(
         _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), ttl: Duration?, now: Tick,
         mint: (Stamp) -> Stamp?
@@ -74,8 +74,8 @@ extension ByteStore {
     }
 
     /// Drops a key's entry and raises the bucket's eviction watermark to the entry's stamp.
-    /// - Parameter limit: If it is not `nil`, the entry is only dropped if its stamp is lower.
-    /// - Returns: Whether an entry was dropped that had not already been cleared.
+    /// - Parameter limit: If given, the entry is dropped only if its stamp is below this limit.
+    /// - Returns: Whether an entry was dropped. An entry that had already been cleared does not count.
     package func drop(_ id: KeyID, _ key: RawSpan, below limit: Stamp? = nil) -> Bool {
         withShard(of: id, key) { shard, key in
             let handle = shard.find(id, key)

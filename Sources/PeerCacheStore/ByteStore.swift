@@ -15,7 +15,7 @@ internal import Synchronization
 package final class ByteStore: @unchecked Sendable {  // The pointers never change, and their targets are synchronized.
     package static let limitMin = 1 << 20
     private static let shardsMax = 256
-    /// This is more than most caches need per entry, so that the eviction policy's tables start too small rather than too large.
+    /// The assumed entry size for sizing the eviction policy's tables. It is deliberately high, so that the tables start small and grow.
     private static let bytesPerEntryExpected = 2048
 
     let shardCount: Int
@@ -45,7 +45,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     ///     of at least 4 MiB each, or up to 32 shards of at least 16 MiB each.
     ///   - pages: The source of the store's memory.
     ///   - limitMax: The highest limit that ``setLimit(_:)`` may set later. The default is four times `limit`.
-    ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit, instead of only on its first hit in an era.
+    ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit, instead of only occasionally (see ``EraClock``).
     package init(
         limit: Int, policy: PolicyKind = .lru, shards: Int?, pages: PageSource = PageSource(), limitMax: Int? = nil,
         isExact: Bool = false

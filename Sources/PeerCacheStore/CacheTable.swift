@@ -4,13 +4,13 @@ internal import Synchronization
 /// The settings and the watermark of one cache, which all shards share.
 struct CacheCell: ~Copyable {
     /// The clock of the stamp up to which the cache was cleared. It only decreases when the peer's clock moves backwards. The stamp's
-    /// origin does not fit into the same word, so it is kept under the table's lock. It is only needed if two clocks are equal.
+    /// origin does not fit into this word, so the origin is kept under the table's lock and read only to break a tie between clocks.
     let watermarkClock = Atomic<UInt64>(0)
     /// The quota in bytes, or 0 if the cache has none.
     let quota = Atomic<Int>(0)
     /// Whether the cache's values begin with a ``SourceVersion``.
     let isVersioned = Atomic<Bool>(false)
-    /// The stale window in ticks.
+    /// How long values are kept after their TTL so that they can be served stale, in ticks of 64 ms.
     let staleWindow = Atomic<UInt32>(0)
 }
 
@@ -28,7 +28,7 @@ struct CacheCounts: ~Copyable {
     @inline(__always)
     func addEviction() { evictions.store(evictions.load(ordering: .relaxed) &+ 1, ordering: .relaxed) }
 
-    /// The bytes used by values, without tombstones. This is what a quota limits.
+    /// The bytes used by values, without tombstones. A cache's quota applies to this amount.
     var currentValueBytes: Int { valueBytes.load(ordering: .relaxed) }
 
     @inline(__always)

@@ -2,9 +2,9 @@ package import PeerCacheCore
 
 /// The highest stamp that each primary-backup cache has dropped in one shard (`Protocol.md, "Isolation of caches"`).
 ///
-/// A bucket's eviction watermark is shared by all caches, because a table of 131,072 watermarks for each cache would not fit. On its own it
-/// would let the expiry of one cache's entries reject the older entries of another. A cache's own watermark is an upper limit on it, so an
-/// entry is rejected only if the same cache has dropped a newer one.
+/// All caches share a bucket's eviction watermark, because 131,072 watermarks per cache would take too much memory. With only that shared
+/// watermark, an expiry in one cache would reject older entries of other caches. So the shared watermark is capped at the stamp recorded
+/// here, and an entry is rejected only if its own cache has dropped a newer entry.
 struct CacheWatermarks: Sendable {
     /// The watermarks by cache index. `nil` means that the bucket's watermark applies without a limit.
     private var stamps: [Stamp?] = []
@@ -24,7 +24,7 @@ struct CacheWatermarks: Sendable {
         for cache in stamps.indices where stamps[cache] != nil { raise(UInt16(cache), to: stamp(UInt16(cache))) }
     }
 
-    /// Takes the higher watermark of each cache.
+    /// Raises each cache's watermark to its watermark in `other`.
     mutating func formUnion(_ other: Self) {
         if stamps.isEmpty { self = other } else { raiseAll { other[$0] ?? .zero } }
     }
@@ -35,13 +35,13 @@ struct CacheWatermarks: Sendable {
 }
 
 extension ByteStore {
-    /// Sets whether a cache has a watermark of its own. Call this before the cache stores anything. Strict caches have none, because their
-    /// voters also answer for caches that they have not registered.
+    /// Sets whether a cache has its own eviction watermark. Call this before the cache stores anything. Strict caches must use the shared
+    /// watermark, because a voter also answers requests for strict caches that it has not registered.
     package func setWatermarkIsolated(_ isIsolated: Bool, _ cache: CacheIndex) {
         for number in 0..<shardCount { cells[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
     }
 
-    /// Returns a watermark for each isolated cache that covers everything the cache has dropped from these slots.
+    /// Returns, for each cache with its own watermark, a stamp at least as high as every entry that the cache has dropped from these slots.
     package func cacheWatermarks(of slots: some Sequence<Slot>) -> [(cache: CacheIndex, stamp: Stamp)] {
         var result = CacheWatermarks(), previous: Int?
         for number in slots.lazy.map({ $0.index >> self.shardShift }) where number != previous {

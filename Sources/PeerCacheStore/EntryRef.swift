@@ -10,12 +10,11 @@ struct EntryRef {
     static let readableBytes = 32
 
     //  0 hash UInt32 (the upper half), chunk UInt32 (offset / 8, or 0 if the entry is free)
-    //  8 contentBytes UInt32 (the top bit marks an absent value, and the next four bits are the length code of the tags),
-    //    expiry UInt32 (valid if `expires`)
+    //  8 contentBytes UInt32 (bit 31 marks an absent value, the next four encode the tag count), expiry UInt32 (valid if `expires`)
     // 16 clock UInt64
     // 24 origin UInt32, cache UInt16, state UInt8, era UInt8
     // 32 newer UInt32, older UInt32 (links of the eviction list)
-    // 40 timerNext UInt32, timerBack UInt32 (links of the timer wheel)
+    // 40 timerNext UInt32, timerPrevious UInt32 (links of the timer wheel)
     let address: UnsafeMutableRawPointer
 
     struct State {
@@ -52,7 +51,7 @@ struct EntryRef {
     }
     static let contentBytesMax: UInt32 = 1 << 27 - 1
     /// The number of tags, including padding. The count is encoded in the upper bits of the length field. A tagged value therefore looks
-    /// too long to lock-free readers, and they take the lock.
+    /// too long for a lock-free read, so readers take the lock.
     var tagCount: UInt8 {
         @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: RelaxedAtomics.load32(address + 8) &>> 27 & 15)) }
     }
@@ -72,7 +71,7 @@ struct EntryRef {
     var origin: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 24) }
     }
-    /// The cache index, state and era, packed into one word.
+    /// The cache index, the state and the time of last use (see ``EraClock``), packed into one word.
     private var tail: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 28) }
         nonmutating set { RelaxedAtomics.store32(address + 28, newValue) }
@@ -157,12 +156,12 @@ package struct EntryMemory: @unchecked Sendable {  // This is only an address. I
 
 /// Computes when an entry expires.
 package enum Lifetime {
-    /// The longest lifetime, about 4.3 years. It is 18 hours short of the horizon, so a clock that steps back does not expire the entry.
+    /// The longest lifetime, about 4.3 years. It is 18 hours below `Tick.horizon`, so that an expiry cannot wrap if the clock steps back.
     static let ticksMax = Int64(Tick.horizon) - (1 << 20)
 
-    /// Returns the stamp's time plus `ttl`, rounded down to a tick so that all replicas agree, plus the stale window. The result is at most
-    /// ``ticksMax`` after `now`, and no input can overflow. Returns `nil` if the entry has already expired, which is always the case if
-    /// `ttl` is not positive and there is no stale window.
+    /// Returns the stamp's time plus `ttl` and the stale window, rounded down to a 64 ms tick so that all replicas agree. The result is at
+    /// most ``ticksMax`` after `now`, and no input can overflow. Returns `nil` if the entry has already expired. Without a stale window,
+    /// that includes every `ttl` of zero or less.
     package static func expiry(of stamp: Stamp, ttl: Duration, staleWindow: UInt32 = 0, now: Tick) -> Tick? {
         guard ttl > .zero || staleWindow > 0 else { return nil }
         let (seconds, attoseconds) = ttl.components

@@ -2,10 +2,10 @@ internal import PeerCacheCore
 
 /// Decides which value of a shard is evicted next, and tracks how old the oldest value is and why values were removed.
 ///
-/// There is one shared list set, and one for each cache with a quota. Once a cache is known to be reloadable, the values that exist only
-/// in the cache move from the shared set to one of their own, so that they can be evicted last (`Protocol.md, "Isolation of caches"`).
+/// Caches share one set of eviction lists, but each cache with a quota has its own set. Once any cache is marked as reloadable, the values
+/// of non-reloadable caches also move to a separate set, so that they can be evicted last (`Protocol.md, "Isolation of caches"`).
 struct EvictionOrder: ~Copyable {
-    /// The size of the table that records when each era began.
+    /// The size of the table that records the start time of each of the 256 eras of the ``EraClock``.
     static let tableBytes = 256 * MemoryLayout<UInt32>.stride
     /// The maximum number of caches that can have a quota at the same time.
     static let quotasMax = 64
@@ -13,20 +13,20 @@ struct EvictionOrder: ~Copyable {
     private let kind: PolicyKind
     private let isExact: Bool
     private var clock = EraClock()
-    /// The shared list set, followed by one for each element of ``owners``.
+    /// The sets of eviction lists. The shared set comes first, followed by one set for each element of ``owners``.
     private var sets: UnsafeMutablePointer<EvictionPolicy>
     private var owners: [UInt16] = []
-    /// The element of ``owners`` that represents all caches that have no quota and are not reloadable.
+    /// A placeholder in ``owners`` for the set that holds all non-reloadable caches without a quota.
     private static let cacheOnly = UInt16.max
     /// Whether each cache is reloadable, by cache index. The array is empty until the first cache is marked as reloadable.
     private var reloadable: [Bool] = []
-    /// Whether the next victim is a reloadable value, because the other values take at most half of the shard.
+    /// Whether reloadable values are evicted first. This is the case while non-reloadable values take at most half of the shard.
     private(set) var evictsReloadableFirst = false
     var removalCauses = RemovalCauseTable()
     /// The position of the set with the least recently used value. It is refreshed periodically, and only matters with several sets.
     private var oldestPosition = 0
     private var callsUntilRefresh = 0
-    /// Whether the last attempt to grow a sketch or the table of removal causes was refused memory.
+    /// Whether the last attempt to grow a frequency sketch or the table of removal causes failed for lack of memory.
     private var isRefused = false
     private let published: HitFilter
     private let eraStartTimes: UnsafeMutablePointer<UInt32>
@@ -87,7 +87,7 @@ struct EvictionOrder: ~Copyable {
 
     // MARK: Victims
 
-    /// Returns the next value to evict, or 0 if there is none but `spared`. The caller must evict it, because the policy assumes so.
+    /// Returns the next value to evict other than `spared`, or 0 if there is none. The caller must evict the returned value.
     /// - Parameter incoming: The cost of the value that needs the room, or 0 if the memory is needed elsewhere.
     @inline(__always)
     mutating func victim(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
@@ -112,7 +112,7 @@ struct EvictionOrder: ~Copyable {
         return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
     }
 
-    /// Returns the set with the least recently used value among those that may be evicted from. The result is reused for 64 calls.
+    /// Returns the evictable set of lists that holds the least recently used value. The result is cached for 64 calls.
     private mutating func oldestSet(_ entries: EntryMemory) -> Int {
         callsUntilRefresh -= 1
         if callsUntilRefresh > 0, oldestPosition < setCount, sets[oldestPosition].oldest != 0 { return oldestPosition }
@@ -132,7 +132,7 @@ struct EvictionOrder: ~Copyable {
     }
 
     /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
-    /// this time. Eras wrap around, so a value that has not moved for more than 16 turnovers appears younger.
+    /// this time. The ``EraClock`` wraps around, so a value appears too young after 16 times as many inserts as the shard has entries.
     @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
         let oldest = owners.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
@@ -205,7 +205,7 @@ struct EvictionOrder: ~Copyable {
 
     private func isReloadable(set position: Int) -> Bool { position == 0 ? !reloadable.isEmpty : isReloadable(owners[position - 1]) }
 
-    /// Marks a cache's values as reloadable. The first call adds a set, for which the caller has reserved ``setCharge``.
+    /// Marks a cache's values as reloadable. The first call adds a set of lists, so the caller must have reserved ``setCharge`` bytes.
     mutating func setReloadable(_ cache: UInt16, _ entries: EntryMemory) {
         let source = sharedPosition(of: cache), isFirst = reloadable.isEmpty
         while reloadable.count <= Int(cache) { reloadable.append(false) }
@@ -230,7 +230,7 @@ struct EvictionOrder: ~Copyable {
         return false
     }
 
-    /// Calls ``resize(_:)``, unless the last call was refused memory. In that case the next sweep makes room and retries.
+    /// Calls ``resize(_:)``, unless the previous resize failed for lack of memory. In that case the next sweep makes room and retries.
     mutating func resizeUnlessRefused(_ memory: BudgetedMemory) {
         if !isRefused { resize(memory) }
     }
@@ -252,10 +252,10 @@ struct EvictionOrder: ~Copyable {
         return isGranted
     }
 
-    /// The number of arena pages that the sketches and the removal causes use.
+    /// The number of arena pages that the frequency sketches and the table of removal causes use.
     var pages: Int { (0..<setCount).reduce(removalCauses.pieces) { $0 + sets[$1].pieces } }
 
-    /// The bytes charged for the heap-allocated parts of those tables, and for the additional list sets.
+    /// The bytes charged for the additional sets of lists, and for the heap memory of the sketches and the table of removal causes.
     var heapCharge: Int {
         let bytes = (0..<setCount).reduce(removalCauses.bytes) { $0 + sets[$1].bytes }
         return BudgetedMemory.heapCharge(bytes - pages * LineTable.pieceBytes) + owners.count * Self.setCharge
@@ -281,7 +281,7 @@ extension EntryMemory: PolicyEntries {
     @inline(__always) package func setEra(_ handle: UInt32, _ era: UInt8) { self[handle].era = era }
 }
 
-/// Allocates memory for sketches within the store's limit. Whole pieces are arena pages, and smaller ones come from the heap.
+/// Allocates memory for sketches within the store's limit. A request for 16 KiB gets an arena page, and smaller requests use the heap.
 struct BudgetedMemory: PolicyMemory {
     let budget: UnsafeMutablePointer<ByteBudget>
     let arena: UnsafeMutablePointer<Arena>

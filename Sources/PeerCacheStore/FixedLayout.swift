@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// The memory layout of a store's fixed-size tables: index roots, watermarks, sequence locks, timer wheels, size classes and era times.
+/// The memory layout of a store's fixed-size tables: index roots, watermarks, sequence locks, timer wheels, size classes and age tables.
 struct FixedLayout {
     let shards: Int
     let watermarksPerSlot: Int
@@ -17,7 +17,7 @@ struct FixedLayout {
     init(limit: Int, shards: Int) {
         self.shards = shards
         watermarksPerSlot = min(BucketIndex.perSlot, ByteStore.powerOfTwo(atMost: limit >> 20))
-        // With few roots, they stay in the CPU cache and a small store has dense blocks. Larger stores add directories.
+        // Few roots stay in the CPU cache, and keep a small store's index blocks well filled. Larger stores add directories.
         roots = max(shards, min(1024, max(128, ByteStore.powerOfTwo(atMost: limit >> 13))))
         slotBytes = SlotTable.tableBytes(slots: Slot.count / shards, watermarksPerSlot: watermarksPerSlot)
         seqLockOffset = (roots * 4 + 127) & ~127

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// One clock of the ``LegacyTagClocks``, in the form in which responses to takeover and seal requests carry it.
+/// One clock of the ``LegacyTagClocks`` filter, as it is sent in responses to takeover and seal requests.
 package struct LegacyTagRemoval: Hashable, Sendable {
     /// The clock's position in the filter, which is less than ``LegacyTagClocks/count``.
     package var position: UInt16
@@ -15,10 +15,10 @@ package struct LegacyTagRemoval: Hashable, Sendable {
     package init(position: UInt16, clock: UInt64) { (self.position, self.clock) = (position, clock) }
 }
 
-/// The tag removals of peers of commit a5176cb: a Bloom filter of clocks that all caches share. A tag selects four clocks, and a value is
-/// removed if all four are at or above its stamp for one of its tags.
+/// Records the tag removals of older peers (commit a5176cb) in a Bloom filter of clocks that all caches share. Each tag maps to four
+/// clocks. A value counts as removed if, for any of its tags, all four clocks are at or above the value's stamp.
 ///
-/// The filter has false positives, so it is only filled with what such peers report. It never applies to values written after they are gone.
+/// The filter has false positives, so only removals from older peers are added. Values written after those peers have left are unaffected.
 struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer and all clocks are atomic.
     /// The number of clocks, which must be a power of two.
     static let count = 16_384
@@ -26,7 +26,7 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
 
     static let charge = MallocSize.charge(count * MemoryLayout<Atomic<UInt64>>.stride)
 
-    /// The table is allocated on the first removal.
+    /// The memory of the clocks, which is allocated on the first removal.
     private let table = Atomic<UnsafeMutableRawPointer?>(nil)
 
     deinit { table.load(ordering: .relaxed)?.deallocate() }
@@ -91,13 +91,13 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
 }
 
 extension ByteStore {
-    /// Applies a legacy removal to all caches. It is for removals whose cache is unknown.
+    /// Applies a tag removal from an older peer. It affects all caches, because such a removal does not identify its cache.
     package func removeLegacyTag(_ hash: UInt32, through clock: UInt64) { changeLegacyClocks { $0.raise(hash, to: clock) } }
 
-    /// The legacy removals that this store knows, for responses to takeover and seal requests.
+    /// The tag removals that older peers have reported to this store, for responses to takeover and seal requests.
     package var legacyTagRemovals: [LegacyTagRemoval] { tagLog.legacy.removals }
 
-    /// Applies the legacy removals from a response to a takeover or seal request.
+    /// Applies the tag removals of older peers that arrived in a response to a takeover or seal request.
     package func applyLegacyTagRemovals(_ removals: [LegacyTagRemoval]) {
         let valid = removals.filter { Int($0.position) < LegacyTagClocks.count }
         if !valid.isEmpty { changeLegacyClocks { clocks in for removal in valid { clocks.raise(removal) } } }

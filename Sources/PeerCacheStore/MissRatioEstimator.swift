@@ -15,13 +15,13 @@ package struct MissRatioEstimate: Hashable, Sendable {
 /// "Efficient MRC Construction with SHARDS", FAST 2015) and small models that use the store's eviction policy (Waldspurger et al., "Cache
 /// Modeling and Optimization using Miniature Simulations", USENIX ATC 2017).
 ///
-/// A key is sampled if its hash is below a threshold, which is lowered when the sample is full. Three models simulate half, the current and
-/// double the memory, each scaled down by the sampling rate. Unlike in the papers, only the differences between the models are used. Very
-/// hot keys hit at any size, so it does not matter whether they are sampled.
+/// A key is sampled if its hash is below a threshold. The threshold is lowered whenever the sample is full. Three models simulate half, the
+/// current and double the memory, each scaled down by the sampling rate. Unlike in the papers, only the differences between the models are
+/// used. Very hot keys hit in all three models, so it does not matter whether they are sampled.
 struct MissRatioEstimator: ~Copyable {
     /// Initially one key in 16 is sampled. A higher rate slows reads down, and a lower one is inexact for a few thousand entries.
     private static let initialSamplingInterval: UInt32 = 16
-    /// According to the paper, this many keys keep the error within 1 %. They also fit into the CPU cache.
+    /// According to the SHARDS paper, a sample of this many keys keeps the error within 1 %. The sample also fits into the CPU cache.
     private static let keysMax = 8191
     /// The memory of the models' sketches, as a base size plus an amount per key.
     private static let sketchBytes = 2048, sketchBytesPerKey = 24
@@ -75,7 +75,7 @@ struct MissRatioEstimator: ~Copyable {
     func estimate(_ room: ModelCapacities) -> MissRatioEstimate {
         models.withLock { models in
             models.room = room
-            // Writes only ever lower the threshold, so restart the sample if the number of keys has fallen since.
+            // Writes only ever lower the sampling threshold. If the store has since lost keys and the sample is too small, start a new one.
             if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.initialSamplingInterval {
                 models.keep(below: 0)
                 threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
@@ -156,10 +156,10 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         if key.expires, now.isAtOrAfter(Tick(key.expiry)) { return drop(handle) }
         let weight = Double(UInt32.max) / Double(max(1, share))
         let (half, same, double) = (isResident(handle, in: 0), isResident(handle, in: 1), isResident(handle, in: 2))
-        // The counts can also decrease, because a smaller cache may contain a key that a larger one has evicted.
+        // The estimates can also decrease, because a smaller model may contain a key that a larger model has evicted.
         if same != half { estimate.lostByHalf += same ? weight : -weight }
         if double != same { estimate.gainedByDouble += double ? weight : -weight }
-        // A model that misses the key loads it.
+        // Simulate a load in each model that misses the key.
         if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, share, explicit: false) }
         if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, share, explicit: false) }
         if double { policies[2].hit(handle, era: 0, entries(2)) } else { insert(handle, into: 2, share, explicit: false) }
@@ -197,7 +197,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         }
     }
 
-    /// Inserts a key, even if it is larger than the whole model. Only the model is scaled down, so the key still fits into the real store.
+    /// Inserts a key into a model, even if its entry exceeds the model's scaled-down capacity, because it does fit into the real store.
     private mutating func insert(_ handle: UInt32, into model: Int, _ share: UInt32, explicit: Bool) {
         let entries = entries(model), cost = entries.cost(handle)
         let costMax = Int(Double(room[model]) * Double(share) / Double(UInt32.max))

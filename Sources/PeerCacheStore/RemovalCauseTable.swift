@@ -14,13 +14,13 @@ package enum RemovalCause: UInt8, Hashable, Sendable {
 
 /// Remembers why recently removed entries were removed, so that a miss can report its cause. It takes one byte per stored entry.
 ///
-/// Each cache line is a ring buffer of 27 records, each with 13 bits of the key's hash and 3 bits for the cause. Hash collisions therefore
-/// give a cause to about one in 300 keys that were never stored.
+/// Each cache line is a ring buffer of 27 records, each with 13 bits of the key's hash and 3 bits for the cause. Because of hash
+/// collisions, about one in 300 keys that were never stored is wrongly reported as removed.
 struct RemovalCauseTable: ~Copyable {
     static let cellsPerLine = 27
 
-    // A line has 27 cells of 16 bits and a 16-bit cursor, followed by two ticks: the time when the ring last wrapped around to its first
-    // cell, and the time of its newest cell.
+    // A line has 27 cells of 16 bits and a 16-bit cursor. Two timestamps follow: when the cursor last wrapped around to the first cell, and
+    // when the newest cell was written.
     private static let lapStartOffset = 56, newestOffset = 60
 
     private var table = LineTable()
@@ -43,13 +43,13 @@ struct RemovalCauseTable: ~Copyable {
     /// Returns the latest recorded cause for a hash, if any, and its time, which is interpolated. This reads one cache line.
     func last(_ hash: UInt32) -> (cause: RemovalCause, at: Tick)? {
         guard table.lines > 0 else { return nil }
-        // The cursor does not wrap to zero here, so that the last cell still counts as part of the current lap.
+        // A cursor at the end of the ring is not wrapped to zero here, so that the last cell still counts as written since the last wrap.
         let line = table.line(hash), tag = Self.tag(hash), cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
         for age in 1...Self.cellsPerLine {
             let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, position)
             guard cell >> 3 == tag, let cause = RemovalCause(rawValue: UInt8(cell & 7)) else { continue }
             let lapStart = Tick(RelaxedAtomics.load32(line + Self.lapStartOffset))
-            // For a record from the previous lap, the start of the current lap is the only known bound on its time.
+            // A record that was written before the ring last wrapped has no known time, so report the time of the wrap as an upper bound.
             guard position < cursor else { return (cause, lapStart) }
             let span = Int64(max(0, lapStart.distance(to: Tick(RelaxedAtomics.load32(line + Self.newestOffset)))))
             return (cause, lapStart.later(by: UInt32(span * Int64(position) / Int64(max(1, cursor - 1)))))

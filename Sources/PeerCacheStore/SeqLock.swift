@@ -2,8 +2,8 @@ internal import Synchronization
 
 /// The sequence lock of a shard, which lets readers detect concurrent writes without locking. It has its own cache line.
 ///
-/// The sequence number is odd while a writer changes data that readers can reach. A read is only valid if the number was even before it and
-/// is unchanged after it (Lameter, "Effective Synchronization on Linux/NUMA Systems", 2005).
+/// The sequence number is odd while a writer changes data that readers can reach. A read is valid only if the number is even when the read
+/// begins, and unchanged when it ends (Lameter, "Effective Synchronization on Linux/NUMA Systems", 2005).
 struct SeqLock: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
     static let bytes = 128
 
@@ -43,11 +43,11 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
 struct HitFilter: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
     let word: UnsafeMutablePointer<Atomic<UInt32>>
 
-    /// These special values are outside the range of eras.
+    /// Special values of `word`. They are above 255, so they cannot be confused with an ``EraClock`` reading.
     private static let eachHit: UInt32 = 256
     private static let unsaturated: UInt32 = 257
 
-    /// Asks readers to report only an entry's first hit in this era.
+    /// Asks readers to report only an entry's first hit in this era of the ``EraClock``.
     func set(_ era: UInt8) { word.pointee.store(UInt32(era), ordering: .relaxed) }
 
     func setEachHit() { word.pointee.store(Self.eachHit, ordering: .relaxed) }
@@ -55,7 +55,7 @@ struct HitFilter: @unchecked Sendable {  // This is only an address, and the mem
     /// Asks readers to report hits on entries whose frequency counter is not yet saturated.
     func setUnsaturated() { word.pointee.store(Self.unsaturated, ordering: .relaxed) }
 
-    /// Returns whether a hit must be reported. `tail` is the entry's packed cache index, state and era.
+    /// Returns whether a hit must be reported. `tail` is the word of the entry's header that holds its state and time of last use.
     @inline(__always)
     func shouldRecordHit(_ tail: UInt32) -> Bool {
         let word = word.pointee.load(ordering: .relaxed)

@@ -45,7 +45,7 @@ extension Shard {
         {
             return .step(.blocked(donor: donor))
         }
-        // If there is nothing left to evict, compaction is the last resort of an almost empty shard.
+        // Compact if the pages are fragmented, or as a last resort if the shard has nothing left to evict.
         if shouldCompact || !hasVictim(sparing: found) {
             let gained = compact()
             if found != 0 { found = find(request.id, request.key) }  // Compaction relocates entries.
@@ -60,8 +60,8 @@ extension Shard {
         return .progress
     }
 
-    /// Returns the next entry to evict, or `nil` if there is none but `spared`. Values are evicted before tombstones, unless the tombstones
-    /// exceed their share of the limit. The caller must evict the entry, because the policy has already updated its state.
+    /// Returns the next entry to evict other than `spared`, or `nil`. Values are evicted before tombstones, unless the tombstones exceed
+    /// their share of the limit. The caller must evict the returned entry, because the policy has already updated its state.
     /// - Parameter incoming: The size of the value that needs the room, or 0 if the memory is needed elsewhere.
     mutating func victim(incoming: Int, sparing spared: UInt32) -> UInt32? {
         let tombstone = tombstones.last(sparing: spared, entries)
@@ -112,7 +112,7 @@ extension Shard {
 
     /// Compacts the shard in O(entries) by moving all items out of its emptiest pages. Returns whether a page was freed.
     ///
-    /// A chunk has no back pointer to its entry. So this visits all entries in page order, and relocates the chunks in closed pages.
+    /// A chunk has no back pointer to its entry, so this visits all entries in page order to find the chunks that must move.
     mutating func compact() -> Bool {
         let before = slab.pageCount
         guard let kinds = slab.closeEmptiest() else { return false }

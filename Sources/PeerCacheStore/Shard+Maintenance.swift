@@ -13,7 +13,6 @@ extension Shard {
         var isComplete = false
     }
 
-    /// Drops entries that have expired at `now`.
     mutating func expire(now: Tick, dropsMax: Int, scanMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         var scansLeft = scanMax

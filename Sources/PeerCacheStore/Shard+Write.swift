@@ -49,13 +49,13 @@ extension Shard {
 
         guard let final = stamp ?? mint(guardStamp(request, found)) else { return .done(.aborted, .zero) }
         if stamp == nil, let rejected = rejection(request, final, found, isMinted: true) { return .done(rejected, final) }
-        // An unversioned tombstone would lose to every version. Discard it instead, so that the watermark rejects all earlier writes.
+        // A tombstone without a source version would lose to every versioned write. Raise the watermark instead, to reject older stamps.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
             lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, final)
             return discard(request, final, found)
         }
         if !request.tags.isEmpty, mustDiscardForRemovedTag(request, final) {
-            // The write counts as stored and then removed with its tag.
+            // One of the value's tags was already removed, so treat the value as if it had been stored and then removed by that tag.
             _ = discard(request, final.successor, found)
             return .done(request.isExplicit ? .stored : .discarded, final)
         }
@@ -81,7 +81,7 @@ extension Shard {
         found == 0 ? watermark(request.id) : entries[found].stamp
     }
 
-    /// Returns the result of a write that must not be stored, or `nil` if its source version and stamp allow it to proceed.
+    /// Returns the reason for rejecting a write, or `nil` if its source version and stamp allow it to proceed.
     private mutating func rejection(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> WriteResult? {
         switch compareVersions(request, stamp, found, isMinted: isMinted) {
         case .older: return .superseded
@@ -104,7 +104,7 @@ extension Shard {
         }
     }
 
-    /// Treats a write that cannot be stored as stored and immediately evicted. Otherwise reads would return the stale value.
+    /// Treats a write that cannot be stored as stored and immediately evicted. Otherwise reads would return the key's previous value.
     private mutating func discard(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32) -> WriteStep {
         if found != 0 { drop(found, .discarded) }
         raiseWatermark(hash: request.hash, to: stamp, of: request.id.cache.value)
@@ -123,7 +123,7 @@ extension Shard {
         let handle = found == 0 ? pending.entry : found
         let entry = entries[handle]
         var (old, wasChain) = (UInt32(0), false)
-        var replaced: (state: EntryRef.State, era: UInt8, cost: Int)? = nil  // This is set if the entry stays in its list.
+        var replaced: (state: EntryRef.State, era: UInt8, cost: Int)? = nil  // This is set if the entry keeps its eviction position.
         if found != 0 {
             account(entry, sign: -1)
             let state = entry.state

@@ -20,7 +20,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     var slots: SlotTable
     var transferWatermarks = TransferWatermarks()
     var watermarks = CacheWatermarks()
-    /// The stamp of each versioned cache's latest removal without a version. It is used only for lookups.
+    /// For each versioned cache, the stamp of the latest removal that had no source version. The dictionary is never iterated.
     var lastInvalidation: [UInt16: Stamp] = [:]
     var counts = ShardCounts()
     /// The last shard that was checked for older values to evict.
@@ -32,7 +32,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     // MARK: Looking up
 
-    /// Returns the handle of a key's entry, even a tombstone or an expired or cleared one, or 0. It compares at most 36 entries.
+    /// Returns the handle of a key's entry, or 0. Tombstones and expired or cleared entries are included. At most 36 entries are compared.
     @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> UInt32 {
         let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
@@ -53,7 +53,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         !entry.state.isTombstone && !entry.isAbsence && !entry.isExpired(at: now) && !isCleared(entry)
     }
 
-    /// Returns a key's entry and counts a use, unless the entry is a tombstone, records an absent value, has expired or was cleared.
+    /// Returns a key's entry and counts a use if the entry is a live value. Tombstones, absences and expired or cleared entries are misses.
     @inline(__always)
     mutating func findAndRecordHit(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
         let handle = find(id, key)
@@ -90,14 +90,14 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     // MARK: Removing entries
 
-    /// Why an entry is dropped. `due` means that it has expired and was already removed from the timer wheel.
+    /// Why an entry is dropped. `due` means that the entry has expired and was already removed from the timer wheel.
     enum DropReason { case evicted, expired, due, collected, cleared, discarded, requested }
 
-    /// Removes an entry that is not being replaced, and raises the eviction watermark to its stamp. Use this for every removal except those
-    /// that must leave the watermark unchanged, such as ``discard(_:)``.
+    /// Removes an entry and raises the eviction watermark to its stamp. To remove an entry without changing the watermark, as
+    /// ``ByteStore/discard(_:_:stamp:)`` does, use ``remove(_:isInWheel:)``.
     mutating func drop(_ handle: UInt32, _ reason: DropReason) {
         let entry = entries[handle]
-        // This must match what ``guardStamp(_:_:)`` returned while the entry existed.
+        // Use the stamp that ``latestKnownStamp(_:_:)`` reports for this entry, so that the drop does not lower that stamp.
         let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
         raiseWatermark(hash: entry.hash, to: droppedStamp, of: entry.cache)
         if let removalCause = cause(of: entry, reason) { order.removalCauses.insert(entry.hash, removalCause, now: now) }

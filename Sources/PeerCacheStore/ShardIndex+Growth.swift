@@ -6,10 +6,10 @@ extension ShardIndex {
     enum Room: Sendable { case ready, noMemory, crowded }
 
     /// Makes room for one more entry with this hash, growing or splitting its block if necessary.
-    /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the hash's lines.
+    /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the probed lines.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         if hasRoom(hash) { return .ready }
-        // Growing blocks change their size class. Without compaction, the few that lag behind would pin a page in every class.
+        // A block moves to a larger size class when it grows. Compact, or the few remaining small blocks would pin a page in every class.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
             leaveClosedPages(&slab, seqLock)
             slab.finishClosing()
@@ -93,7 +93,7 @@ extension ShardIndex {
     ) -> Room {
         let run = location.run
         if run.count == 1 { return deepen(location, &slab, seqLock) }
-        // The run's size is a power of two and it is aligned to that size, so the next bit of the hash selects the half.
+        // The range of words that point to this block is an aligned power of two, so the next bit of the hash selects its half.
         let middle = run.lowerBound + run.count / 2
         var split = 0
         for position in 0..<handles.count
@@ -125,7 +125,7 @@ extension ShardIndex {
 
     private static func lines(for count: Int) -> Int { min(IndexWord.linesMax, max(2, (count + 19) / 20 * 2)) }
 
-    /// Doubles the directory that contains `location`. If there is none, or it is at its maximum size, this adds a directory below it.
+    /// Doubles the directory that contains `location`. For a root or a directory of maximum size, this adds a nested directory instead.
     private func deepen(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let depth = location.count.trailingZeroBitCount + 1
         if let owner = location.parent, depth <= IndexWord.depthMax, location.shift > 0 {

@@ -47,7 +47,7 @@ struct ShardIndex {
         var address: UnsafeMutableRawPointer { words + position * 4 }
         var word: IndexWord { IndexWord(bits: RelaxedAtomics.load32(address)) }
 
-        /// The positions that point to the same block as this one. Roots never share a block.
+        /// The range of positions that point to the same block as this location. Roots never share a block.
         var run: Range<Int> {
             guard parent != nil else { return position..<position + 1 }
             let bits = word.bits

@@ -7,7 +7,7 @@ struct Slab: ~Copyable {
         /// The heads of the lists of partly used pages and of full pages. Zero means an empty list.
         var partial: UInt32 = 0
         var full: UInt32 = 0
-        /// The number of free items in pages that are not closed.
+        /// The number of free items, excluding pages that are closed for compaction.
         var freeCount: UInt32 = 0
         var itemBytes: UInt16 = 0
         var perPage: UInt16 = 0
@@ -128,7 +128,7 @@ struct Slab: ~Copyable {
         range.reduce(0) { $0 + Int(classes[$1].freeCount) / max(1, Int(classes[$1].perPage)) }
     }
 
-    /// Copies an item that is in a closed page to a new item of its class. Returns nil if its page is open, or if there is no room.
+    /// Returns a copy of an item whose page is closed for compaction. Returns `nil` if the page is open or there is no room.
     mutating func copyIfClosed(_ item: UInt32) -> UInt32? {
         let record = record(page(of: item)).pointee
         guard record.isClosed else { return nil }
@@ -165,7 +165,7 @@ struct Slab: ~Copyable {
             }
         }
         guard closed != 0 else { return nil }
-        // All pages have been chosen, so undo the reservations.
+        // All pages to close have been chosen, so add the reserved items back to the free counts.
         var page = closed
         while page != 0 {
             let state = classes + Int(record(page).pointee.sizeClass)  // A subscript would confuse Thread Sanitizer.
@@ -184,7 +184,7 @@ struct Slab: ~Copyable {
         return best == 0 ? nil : best
     }
 
-    /// Releases the closed pages that are now empty. The others are reopened, because they contain items of an unfinished write.
+    /// Ends a compaction by releasing the closed pages that are now empty. Pages that still hold items of an unfinished write are reopened.
     mutating func finishClosing() {
         while closed != 0 {
             let page = closed

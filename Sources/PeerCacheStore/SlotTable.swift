@@ -78,7 +78,7 @@ struct SlotTable: ~Copyable {
         guard isStored(slot) else { return true }
         var position = (slot - slots.lowerBound) << watermarkBits
         let end = position + (1 << watermarkBits)
-        // This is called for every slot in a row, so a closure would take seconds in a debug build.
+        // Use a plain loop, because callers check all 16,384 slots, and a closure would take seconds in a debug build.
         while position < end, clocks[position] == 0, origins[position] == 0 { position += 1 }
         return position == end
     }

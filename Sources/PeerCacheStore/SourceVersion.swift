@@ -21,7 +21,7 @@ extension ByteStore {
         shared.caches.pointee.cell(cache.value)?.pointee.isVersioned.store(true, ordering: .relaxed)
     }
 
-    /// Like ``storedEntry(_:_:)``, but also reads the entry's source version.
+    /// Like ``entryInfo(_:_:)``, but also reads the entry's source version.
     package func entryInfoWithVersion(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
         withShard(of: id, key) { shard, key in shard.storedEntry(id, key).map { shard.infoWithVersion($0) } }
     }
@@ -57,12 +57,12 @@ extension Shard {
         }
     }
 
-    /// Compares a write's source version with the stored one. Returns `nil` if the stamps must decide.
+    /// Compares a write's source version with the stored entry's version. Returns `nil` if the stamps must decide.
     ///
-    /// If versions and stamps disagree, the watermark rises above both stamps, so that the older version cannot win later by its stamp.
+    /// If the older version has the newer stamp, the watermark is raised above both stamps, so that the older version cannot return later.
     /// - Parameter isMinted: Whether the stamp was just minted, which means that no other peer has this write.
     mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> VersionComparison? {
-        // An absence has no version. If it replaced a versioned tombstone, older versions could be stored again.
+        // A "not found" result has no version. If it replaced a versioned tombstone, older versions could be stored again.
         if case .absence = request.content, found != 0, entries[found].state.isTombstone, sourceVersion(entries[found]) > 0 {
             return .older
         }

@@ -6,7 +6,7 @@ internal import Synchronization
 /// An entry stores a single expiry, which covers both its TTL and its cache's *stale window*, so the window needs no extra field. A value
 /// is fresh while more than the window remains. To read only fresh values, a caller adds the window to the `now` that it passes.
 extension ByteStore {
-    /// Sets how many ticks the cache's values are kept after their TTL has ended. Call this before the first write.
+    /// Sets how long the cache's values are kept after their TTL has ended, in ticks of 64 ms. Call this before the first write.
     package func setStaleWindow(_ cache: CacheIndex, ticks: UInt32) {
         shared.caches.pointee.cell(cache.value)?.pointee.staleWindow.store(ticks, ordering: .relaxed)
     }
@@ -16,7 +16,7 @@ extension ByteStore {
     }
 
     /// Records that the loader found no value. The entry has the stamp of the load's lease, so a newer write replaces it but an older load
-    /// does not. It is evicted like a value, so absences cannot displace tombstones.
+    /// does not. The entry is evicted like a value, so that such entries cannot displace tombstones.
     package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
         key.withUnsafeBytes { key in
             write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp).0

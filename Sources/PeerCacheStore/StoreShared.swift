@@ -38,9 +38,9 @@ extension UnsafeMutablePointer where Pointee: ~Copyable {
     }
 }
 
-/// Publishes the age of each shard's oldest value, so that a writer can find a *donor* shard to evict from without taking its lock.
+/// Publishes the age of each shard's oldest value, so that a writer can choose another shard to evict from, the *donor*, without locking.
 ///
-/// Shards have no fixed share of the memory. Without donors, a shard that starts late would keep evicting its own few entries.
+/// Shards have no fixed share of the memory. Without donors, a shard that is first used after memory is full could never grow.
 struct ShardAges: ~Copyable {
     /// The value that a shard would evict next.
     struct Victim {
@@ -48,14 +48,14 @@ struct ShardAges: ~Copyable {
         var isReloadable: Bool
     }
 
-    /// A donor's oldest value must be older than this many ticks, which is about four seconds.
+    /// A writer evicts from another shard only if that shard's oldest value is older than this many ticks, or about four seconds.
     private static let marginTicks: Int32 = 64
-    /// A donor's oldest value must also be more than this many times as old as the writer's.
+    /// The other shard's oldest value must also be more than this many times as old as the oldest value in the writer's shard.
     private static let factor: Int32 = 2
     private static let scanMax = 8
 
     private let count: Int
-    /// Each word is 0 if the shard has no value. Otherwise it is the tick with bit 32 set, and bit 33 set if the value is reloadable.
+    /// One word per shard, or 0 if the shard is empty. A word holds the oldest value's time, bit 32, and bit 33 if the value is reloadable.
     private let oldest: UnsafeMutablePointer<Atomic<UInt64>>
     private let hand = Atomic<Int>(0)
 

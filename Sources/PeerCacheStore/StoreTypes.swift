@@ -25,11 +25,11 @@ package struct KeyID: Hashable, Sendable {
 /// The metadata of a stored entry, which reads return along with the value.
 package struct EntryInfo: Hashable, Sendable {
     package var stamp: Stamp
-    /// The tick at which the entry expires, or `nil` if it never does. A tombstone always has an expiry. See ``fresh(_:)``.
+    /// When the entry expires, or `nil` if it never does. A tombstone always has an expiry. See ``withoutStaleWindow(_:)``.
     package var expiry: Tick?
     /// The length of the value without its tags, or 0 for a tombstone.
     package var valueBytes: Int
-    /// Whether the entry has no value, because it records either a removal or an absence.
+    /// Whether the entry has no value, because the key was removed or the loader found nothing.
     package var isTombstone: Bool
     /// Whether the entry records that the loader found no value.
     package var isAbsence = false
@@ -53,11 +53,11 @@ package enum WriteKind: Hashable, Sendable { case explicit, fill }
 
 /// The outcome of a write or a removal in the store.
 package enum WriteResult: Hashable, Sendable {
-    /// The write was stored, or the store already had it.
+    /// The write was stored now, or had been stored before.
     case stored
     /// The store has a newer write, and is unchanged.
     case superseded
-    /// The key has no entry. Either a watermark rejected the write, or it could not be stored and the watermark rose to its stamp.
+    /// The key is left without an entry, because the write was below a watermark or could not be stored. The watermark covers its stamp.
     case discarded
     /// The store does not hold the slot or does not know the cache, and is unchanged.
     case notReplica

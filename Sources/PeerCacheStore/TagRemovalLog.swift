@@ -11,15 +11,15 @@ package struct TagRemovalRecord: Hashable, Sendable {
 
 /// The recent tag removals of all caches of a store, with one exact record for each cache and tag.
 ///
-/// Removing a tag only adds a record here. The store, the near cache and shared loads compare a value's tags with the log before they return
-/// the value. The log is bounded because it has two generations. When the current one is full it becomes the previous one, and the store
-/// sweeps its entries. After that sweep no stored value depends on the previous generation, so the next rotation discards it.
+/// Removing a tag only adds a record here. The store, the near cache and shared loads check a value's tags against the log before they
+/// return the value. To bound its size, the log keeps two generations of records. When the current generation is full, it becomes the
+/// previous one, and the store drops all values that its records remove. The next rotation can then discard those records.
 ///
 /// Only ``ByteStore`` changes the log (`ByteStore+Tags.swift`). Any thread may read it. Its lock is always the last one taken.
 package final class TagRemovalLog: Sendable {
     /// Identifies a state of the log. It changes with every removal.
     package struct Version: Hashable, Sendable {
-        /// The number of rotations is in the upper half, and the number of changes in the lower half.
+        /// The upper half counts how often a new generation of records was started, and the lower half counts the changes.
         package let rawValue: UInt64
 
         package init(rawValue: UInt64) { self.rawValue = rawValue }
@@ -44,13 +44,13 @@ package final class TagRemovalLog: Sendable {
 
     private let state = Lock(State())
     private let published = Atomic<UInt64>(0)
-    /// The removals that peers of commit a5176cb have reported.
+    /// The tag removals that older peers (commit a5176cb) have reported.
     let legacy = LegacyTagClocks()
-    /// Serializes everything that adds records or sweeps. It is taken before the lock of a shard.
+    /// Serializes adding records and sweeping the store. This lock is taken before a shard's lock.
     let maintenance = Lock(Maintenance())
 
     struct Maintenance {
-        /// The key hash at which the sweep continues, or nil if the previous generation has been swept.
+        /// The key hash at which the sweep for removed tags continues, or `nil` if the sweep is complete.
         var sweepCursor: UInt64?
     }
 
@@ -64,9 +64,9 @@ package final class TagRemovalLog: Sendable {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock) }
     }
 
-    /// Whether the result of a load that began at `clock` may be stale.
+    /// Whether the result of a load that began at `clock` may be stale, because one of its tags may have been removed since.
     ///
-    /// A sweep cannot see a running load. So if records that are newer than the load have been discarded, its tags count as removed.
+    /// If the log has discarded any record newer than the load, the tags count as removed, because a sweep only drops stored values.
     package func mayBeRemoved(_ tags: ValueTags, in cache: CacheIndex, loadedAt clock: UInt64) -> Bool {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock, assumeDiscardedMatch: true) }
     }
@@ -84,13 +84,13 @@ package final class TagRemovalLog: Sendable {
         }
     }
 
-    /// Whether a removal of one of the tags is in the previous generation, whose sweep may already have passed the value's key.
+    /// Whether the log's previous generation removes one of the tags. If so, the sweep may have passed the key and would miss a new value.
     func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64) -> Bool {
         version.rotations > 0
             && state.withLock { state in ValueTags.contains(tags) { state.previous.removes($0, in: cache, clock: clock) } }
     }
 
-    /// Whether the log still has every record that was added after it had this version.
+    /// Whether the log still has every record that was added after version `earlier`.
     package func isComplete(since earlier: Version) -> Bool { version.rotations &- earlier.rotations < 2 }
 
     /// The clock of the latest removal in a cache, or 0 if there was none.
@@ -98,7 +98,7 @@ package final class TagRemovalLog: Sendable {
         version.rawValue == 0 ? 0 : state.withLock { $0.caches[cache]?.latest ?? 0 }
     }
 
-    /// The highest clock of a removal in a cache whose record has been discarded, or 0 if there is none.
+    /// The highest clock among a cache's discarded removal records, or 0 if none was discarded.
     package func discardedClock(in cache: CacheIndex) -> UInt64 { state.withLock { $0.caches[cache]?.discarded ?? 0 } }
 
     /// The records with a clock of at least `since`, by cache.
@@ -139,7 +139,7 @@ package final class TagRemovalLog: Sendable {
         state.withLock { $0.current = larger }
     }
 
-    /// Discards the previous generation, which must have been swept, and starts a new one of its size.
+    /// Discards the previous generation, which must have been swept, and starts an empty generation of the same size.
     func rotate() {
         var discarded: [CacheIndex: UInt64] = [:]
         let previous = state.withLock(\.previous), next = TagRemovalTable(slotCount: previous.slotCount)
@@ -163,7 +163,7 @@ package final class TagRemovalLog: Sendable {
 
     func legacyClocksChanged() { state.withLock { publish(&$0) } }
 
-    /// Discards all removals, because the peer's clock has moved backwards and they would apply to new writes. The memory stays reserved.
+    /// Discards all removals after the peer's clock has moved backwards, because they would apply to new writes. The memory stays reserved.
     func discardAll() {
         maintenance.withLock { _ in
             legacy.discardAll()
@@ -184,9 +184,9 @@ package final class TagRemovalLog: Sendable {
     }
 }
 
-/// One generation of a ``TagRemovalLog``: a hash table with linear probing and a fixed size, so that its memory can be accounted for exactly.
+/// One generation of a ``TagRemovalLog``. This hash table uses linear probing and has a fixed size, so its memory use is known exactly.
 ///
-/// The table is indexed by the legacy half of a tag's hash, because a legacy tag must find every tag that has the same half.
+/// The table is indexed by the lower half of a tag's hash, because older peers send only that half, and it must match every such tag.
 struct TagRemovalTable: Sendable {
     private struct Slot {
         var tag = HashedTag(rawValue: 0)

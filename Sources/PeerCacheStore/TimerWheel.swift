@@ -29,7 +29,7 @@ package struct TimerWheel {
     private var occupied = SIMD8<UInt64>.zero
     /// All entries that expire up to this tick have been returned.
     private var current: UInt32
-    /// The state of the current pass, which is its target tick, the level that it has reached, and the unvisited lists of that level.
+    /// The state of the current pass: the time that it advances to, the level that it has reached, and the unvisited lists of that level.
     private var target: UInt32
     private var level = 0
     private var unvisited: UInt64 = 0
@@ -52,7 +52,7 @@ package struct TimerWheel {
     }
 
     private mutating func place(_ handle: UInt32, _ expiry: UInt32, _ entries: EntryMemory) {
-        // Place the entry relative to the target, because the current pass may already have visited the lists before it.
+        // Place the entry relative to `target`, because a pass in progress may already have visited the lists for earlier times.
         let left = max(1, Int32(bitPattern: expiry &- target))
         let time = target &+ UInt32(bitPattern: left)
         let level = (Int32.bitWidth - 1 - left.leadingZeroBitCount) / 6
@@ -154,7 +154,7 @@ package struct TimerWheel {
         return ((target >> shift) &- (current >> shift)) & (UInt32.max >> shift)
     }
 
-    /// Selects the lists to visit. The level's current list is skipped, because its entries moved down when the wheel reached it.
+    /// Selects the lists to visit at a level. The list for the current time is skipped, because its entries already moved to a lower level.
     private mutating func startLevel(_ level: Int) {
         self.level = level
         let steps = steps(level)

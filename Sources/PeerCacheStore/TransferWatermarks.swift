@@ -2,8 +2,8 @@ internal import PeerCacheCore
 
 /// The eviction watermarks that apply to a cache while its entries are being transferred into a slot.
 ///
-/// The slot's own watermarks would reject the older entries that are still to arrive. So during the transfer, an entry is checked only
-/// against the source's watermarks and earlier drops of the same key. The slot's watermarks keep rising, and apply again afterwards.
+/// The slot's own watermarks would reject older entries that have yet to arrive. So during the transfer, an entry is checked only against
+/// the sending peer's watermarks and earlier drops of the same key. The slot's watermarks keep rising, and apply again afterwards.
 struct TransferWatermarks: Sendable {
     private struct Transfer {
         let cache: UInt16
@@ -23,9 +23,9 @@ struct TransferWatermarks: Sendable {
 
     /// The maximum number of drops recorded per slot and cache. Beyond it, the oldest drop raises the watermark of its whole bucket.
     private static let droppedMax = 16
-    private var slots: [Int: [Transfer]] = [:]  // Used only for lookups.
+    private var slots: [Int: [Transfer]] = [:]  // The dictionary is never iterated.
 
-    /// Begins a transfer for the caches that have none in progress.
+    /// Begins a transfer for each cache, unless one is already in progress.
     mutating func begin(_ slot: Int, _ caches: [UInt16]) {
         for cache in caches where slots[slot]?.contains(where: { $0.cache == cache }) != true {
             slots[slot, default: []].append(Transfer(cache: cache))
@@ -55,7 +55,7 @@ struct TransferWatermarks: Sendable {
         }
     }
 
-    /// - Parameter watermark: Returns the source's watermark for a cache.
+    /// - Parameter watermark: Returns the sending peer's watermark for a cache.
     mutating func raise(_ bucket: BucketIndex, to watermark: (_ cache: UInt16) -> Stamp) {
         if slots.isEmpty { return }
         for (index, transfer) in (slots[bucket.slot] ?? []).enumerated() {

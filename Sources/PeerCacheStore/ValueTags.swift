@@ -4,7 +4,7 @@ package struct HashedTag: Hashable, Comparable, Sendable {
 
     package init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// Creates a tag that came from a peer of commit a5176cb. Such peers know only the lower half of the hash.
+    /// Creates a *legacy* tag, which came from an older peer (commit a5176cb). Such peers know only the lower half of the hash.
     package init(legacyHash: UInt32) { rawValue = UInt64(legacyHash) }
 
     /// Represents a list of tags that is too long to store. Every tag removal in the cache applies to it.
@@ -13,7 +13,7 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     package var legacyHash: UInt32 { UInt32(truncatingIfNeeded: rawValue) }
     package var isLegacy: Bool { rawValue >> 32 == 0 }
 
-    /// Whether two tags have the same name. Only the lower halves are compared if one of them is a legacy tag.
+    /// Whether two tags have the same name. If either tag came from an older peer, only the lower halves of the hashes are compared.
     package func matches(_ other: HashedTag) -> Bool { self == other || (isLegacy || other.isLegacy) && legacyHash == other.legacyHash }
 
     package static func < (left: HashedTag, right: HashedTag) -> Bool { left.rawValue < right.rawValue }
@@ -45,7 +45,7 @@ package struct ValueTags: Hashable, Sendable {
         bytes = sorted.map(\.rawValue.littleEndian).withUnsafeBytes { Array($0) }
     }
 
-    /// Creates a list of legacy tags.
+    /// Creates a list from the 32-bit tag hashes that older peers use.
     package init(hashes: some Sequence<UInt32>) { self.init(hashes.map(HashedTag.init(legacyHash:))) }
 
     /// Copies a list from the store or from another peer. Returns nil if it is malformed.
@@ -92,7 +92,7 @@ package struct ValueTags: Hashable, Sendable {
     @inline(__always)
     static func length(ofCode code: UInt32) -> Int { code < 2 ? Int(code) : Int((2 | code & 1) &<< (code &>> 1 &- 1)) }
 
-    /// The code of the shortest list that holds this many tags, or of the longest list if none does.
+    /// Returns the four-bit code of the shortest list length that fits this many tags, or the highest code if there are too many.
     @inline(__always)
     static func code(forLength length: Int) -> UInt32 {
         var code: UInt32 = 0

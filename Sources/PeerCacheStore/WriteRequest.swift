@@ -15,7 +15,7 @@ struct WriteRequest {
     /// The value's tags, encoded as in ``ValueTags/bytes``.
     var tags = UnsafeRawBufferPointer(start: nil, count: 0)
     var now: Tick
-    /// The cache's stale window in ticks.
+    /// How long the value is kept after its TTL so that it can be served stale, in ticks of 64 ms.
     var staleWindow: UInt32 = 0
 
     static let keyBytesMax = 1024

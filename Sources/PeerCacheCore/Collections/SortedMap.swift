@@ -70,7 +70,7 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
 }
 
 extension RandomAccessCollection where Index == Int {
-    /// Returns the first index that satisfies the predicate, or `endIndex`, in O(log n). All later elements must satisfy it too.
+    /// Returns the first index whose element satisfies the predicate, or `endIndex`, in O(log n). All matching elements must come last.
     @inlinable
     package func partitioningIndex(where isInSecondPart: (Element) -> Bool) -> Int {
         var low = startIndex, high = endIndex

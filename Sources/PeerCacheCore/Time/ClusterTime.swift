@@ -6,14 +6,14 @@
 package struct ClusterTime: Sendable {
     /// The maximum difference between the times of two peers that agree.
     package static let offsetMillisecondsMax: UInt64 = 10_000
-    /// How long after its start a peer that is alone counts as a newcomer.
+    /// A peer that is alone counts as a newcomer for this long after it starts. A newcomer adopts an existing cluster's time at once.
     private static let newcomerMilliseconds: Int64 = 60_000
     /// Only peers that were seen within this interval count towards ``weight(members:at:)``.
     package static let recentContactNanoseconds: Int64 = 20_000_000_000
-    /// The maximum amount by which one frame can advance this time.
+    /// The furthest that one frame from another peer can advance this peer's time.
     private static let stepMillisecondsMax: Int64 = 10
-    /// How long the same peer must disagree before an established peer yields. This must exceed `recentContactNanoseconds`, because a peer that was
-    /// paused keeps counting the other members for that long, although they have continued without it.
+    /// How long another peer must keep disagreeing before an established peer adopts its time. This must exceed `recentContactNanoseconds`,
+    /// because for that long a peer that resumes after a pause still counts the other members as sharing its time.
     private static let disagreementMilliseconds: Int64 = 30_000
     /// A disagreement is forgotten after this long without a handshake. Rejected peers reconnect after 5 s.
     private static let disagreementTimeoutMilliseconds: Int64 = 20_000
@@ -24,7 +24,7 @@ package struct ClusterTime: Sendable {
         case accepted
         /// The times disagree, so the peers cannot work together for now.
         case rejected
-        /// This peer must move backwards, by calling ``restart(at:)``.
+        /// This peer must move its time backwards, by calling ``restart(at:)``.
         case mustRestart
     }
 
@@ -33,9 +33,9 @@ package struct ClusterTime: Sendable {
     package private(set) var offset: Int64
     /// The peer's start time, in monotonic milliseconds.
     private let startedAt: Int64
-    /// When this time last advanced towards another peer's, in monotonic milliseconds.
+    /// When this peer's time last advanced towards another peer's time, in monotonic milliseconds.
     private var followedAt: Int64
-    /// The peer that disagrees, and when it first and last did so, in monotonic milliseconds.
+    /// A peer whose time disagrees with this peer's, and when the disagreement was first and last seen, in monotonic milliseconds.
     private var disagreement: (peer: PeerID, since: Int64, last: Int64)?
     /// The offset that `restart(at:)` will adopt.
     private var nextOffset: Int64?
@@ -67,17 +67,17 @@ package struct ClusterTime: Sendable {
 
     // MARK: Other peers
 
-    /// Returns this time's weight in a disagreement. It is the number of peers that share the time, or 0 for a newcomer that is alone.
+    /// Returns how many peers share this time, or 0 for a new peer that is alone. If times conflict, the higher weight wins.
     /// - Parameter members: The number of peers seen within ``recentContactNanoseconds``, including this one, or 0 for an observer.
     package func weight(members: Int, at now: Int64) -> Int {
         members == 1 && now / 1_000_000 &- startedAt < Self.newcomerMilliseconds ? 0 : members
     }
 
-    /// Merges the clock reading of a received frame. An old reading is harmless, because the frame may have been delayed.
+    /// Merges the clock reading of a received frame. An old reading is accepted, because the frame may have been delayed.
     ///
-    /// A peer that is behind catches up by at most 0.1 % of the elapsed time. That exceeds normal drift, but a fast clock cannot drag the
-    /// cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
-    /// - Returns: `false` if the reading is too far ahead. Nothing has changed then.
+    /// A peer that is behind catches up by at most 0.1 % of the elapsed time. That is enough to correct normal drift, but too little for a
+    /// fast clock to drag the cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
+    /// - Returns: `false`, without changing anything, if the reading is too far ahead.
     package mutating func merge(_ reading: UInt64, at now: Int64) -> Bool {
         let local = milliseconds(at: now), milliseconds = now / 1_000_000
         guard hybrid.merge(reading, wallMilliseconds: local, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
@@ -107,17 +107,17 @@ package struct ClusterTime: Sendable {
             return !Self.isApart(remote, above: wall) && !Self.isApart(wall, above: remote &+ delay)
         }
         if own == 0 {
-            // Between two newcomers, the one that is behind yields, because moving forwards loses nothing.
+            // If both peers have just started, the peer that is behind adopts the later time, because moving forwards loses no data.
             if remoteWeight > 0 || isAhead { return adoptTime(to: remote, at: now) }
         } else if hasPersistentDisagreement(peer, at: now), remoteWeight > own || remoteWeight == own && wallAgrees() {
             return adoptTime(to: remote, at: now)
         }
-        // A newcomer that is behind will move forwards when it reads this peer's hello.
+        // Accept a newly started remote peer that is behind, because it will adopt this peer's time when it reads our hello.
         return remoteWeight == 0 && isBehind ? .accepted : .rejected
     }
 
-    /// Adopts the earlier time that this peer has yielded to. The peer must have a new ID and an empty store.
-    /// - Returns: Whether there was such a time. If so, new readings may be lower than earlier ones.
+    /// Moves the time backwards after a handshake returned `.mustRestart`. The peer must have a new ID and an empty store.
+    /// - Returns: Whether a restart was pending. If so, new readings may be lower than earlier readings.
     package mutating func restart(at now: Int64) -> Bool {
         guard let nextOffset else { return false }
         self = ClusterTime(offset: nextOffset, startedAt: startedAt, now: now / 1_000_000)

@@ -10,7 +10,7 @@ package struct DurationBuckets: Sendable {
         labels = microseconds.map { "\(Double($0) / 1_000_000)" } + ["+Inf"]
     }
 
-    /// The buckets for operations and remote calls, which take from 0.1 ms within a data centre to ten seconds if they load a value.
+    /// The buckets for operations and remote calls. Durations range from 0.1 ms within a data centre to 10 s for a slow load.
     package static let calls = DurationBuckets(
         microseconds: [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 100_000, 500_000, 2_000_000, 10_000_000])
     /// The buckets for the run time of loaders.

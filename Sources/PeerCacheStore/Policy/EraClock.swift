@@ -1,8 +1,8 @@
-/// Divides inserts into *eras*, each a sixteenth of a full turnover of the entries. An entry records the era in which it last moved to the
-/// front of its list, so further hits in that era need no write.
+/// A coarse clock for approximate LRU. It counts inserts, and begins a new *era* after a sixteenth as many inserts as there are entries. An
+/// entry records the era in which it last moved to the front of its list, so further hits in that era need no write.
 ///
 /// Eras are measured in inserts because the order only matters when entries are inserted. With a fixed time interval, LRU would degrade to
-/// FIFO whenever the list turns over faster than that interval.
+/// FIFO whenever all entries are replaced within that interval.
 package struct EraClock {
     package private(set) var era: UInt8 = 0
     private var inserts = 0

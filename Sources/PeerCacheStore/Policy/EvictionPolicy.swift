@@ -12,16 +12,16 @@ package enum PolicyKind: Hashable, Sendable, CaseIterable {
 /// accessor for the entries. Only ``resize(_:)`` allocates. This is not an enum, because payloads cannot be mutated in place.
 package struct EvictionPolicy: ~Copyable {
     package let kind: PolicyKind
-    /// The list for ``PolicyKind/lru``. Unless `movesOnEveryHit` is set, an entry moves at most once per era, so the order is off by at
-    /// most a sixteenth of a turnover.
+    /// The list for ``PolicyKind/lru``. Unless `movesOnEveryHit` is set, an entry moves to the front at most once per ``EraClock`` era, so
+    /// the order is accurate to within about a sixteenth of the list.
     private(set) var lru = PolicyList(queue: 1)
     private let movesOnEveryHit: Bool
     private(set) var tinyLFU: TinyLFU
 
     /// - Parameters:
-    ///   - entriesExpected: The estimated number of entries when memory is full, or 0 if unknown. Prefer a low estimate, because the sketch
-    ///     is allocated up front, and a sketch that is too small only makes the first decisions slightly worse.
-    ///   - movesOnEveryHit: Whether to use exact LRU, instead of moving an entry once per era.
+    ///   - entriesExpected: The estimated number of entries when memory is full, or 0 if unknown. Prefer a low estimate, because the
+    ///     frequency sketch is allocated up front, and a sketch that is too small only makes the first decisions slightly worse.
+    ///   - movesOnEveryHit: Whether to use exact LRU, instead of moving an entry to the front only occasionally (see ``EraClock``).
     package init(_ kind: PolicyKind, entriesExpected: Int = 0, movesOnEveryHit: Bool = false) {
         self.kind = kind
         self.movesOnEveryHit = movesOnEveryHit
@@ -43,7 +43,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// One of the least recently used entries, or 0 if there is none. Callers use its era to compare ages.
+    /// One of the least recently used entries, or 0 if there is none. Callers use it to find the policy with the oldest entries.
     package var oldest: UInt32 {
         switch kind {
         case .lru: lru.back
@@ -128,8 +128,8 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// Returns the next entry to evict, or 0 if there is none but `spared`. The entry stays in its list until ``removed(_:_:)`` is called.
-    /// Evict until there is enough memory, and insert the new entry afterwards.
+    /// Returns the next entry to evict other than `spared`, or 0 if there is none. It stays in its list until ``removed(_:_:)`` is called.
+    /// To add an entry, first evict until there is enough memory, and then insert it.
     /// - Parameters:
     ///   - incoming: The cost of the entry that needs the room, or 0 if the memory is needed elsewhere.
     ///   - spared: An entry that must not be evicted, or 0.

@@ -35,7 +35,7 @@ struct FrequencySketch: ~Copyable {
         return Int(truncatingIfNeeded: lowest)
     }
 
-    /// Adds one to three uses in O(1). If a halving is in progress, this also halves the next slice.
+    /// Adds one to three uses of a key in O(1). If the counters are being halved, this also halves the next 4 KiB of them.
     @inline(__always)
     mutating func add(_ uses: UInt64, to hash: UInt32) {
         guard !isEmpty else { return }
@@ -80,7 +80,7 @@ struct FrequencySketch: ~Copyable {
     @inline(__always)
     private static func lines(_ entries: Int) -> Int { (entries &+ (wordsPerLine &- 1)) / wordsPerLine }
 
-    /// Returns bits that are independent of those that selected the line. This is the finalizer of Appleby's MurmurHash3.
+    /// Mixes a hash into bits that are independent of the bits that select the line. This is the finalizer of Appleby's MurmurHash3.
     @inline(__always)
     private static func remix(_ hash: UInt32) -> UInt32 {
         var mixed = (hash ^ hash &>> 16) &* 0x85EB_CA6B
@@ -94,8 +94,8 @@ struct FrequencySketch: ~Copyable {
         return (row &* 2 &+ Int(byte & 1), UInt64(byte &>> 1 & 15) &* 4)
     }
 
-    /// Halves the counters in the next 4 KiB. Until the last slice is done, some keys weigh twice as much as others. That is harmless,
-    /// because a halving takes only one increment for every 500 entries.
+    /// Halves the counters in the next 4 KiB. Until all counters are halved, some keys weigh twice as much as others. That is harmless,
+    /// because each increment halves one slice of about 500 entries, so the imbalance is brief.
     private mutating func halveSlice() {
         let end = min(halvingNext &+ Self.linesPerSlice, halvingEnd)
         while halvingNext < end {

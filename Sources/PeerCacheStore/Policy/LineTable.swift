@@ -1,8 +1,8 @@
 /// A table of 64-byte lines that backs the frequency sketch and the removal causes. It grows incrementally (Litwin, "Linear Hashing: A New
 /// Tool for File and Table Addressing", 1980). A new line starts as a copy of the line that it splits from, so no data is lost.
 ///
-/// Below 16 KiB the table is one piece, which is reallocated in steps of 512 bytes. Above that, whole pieces are added and removed. So it
-/// exceeds its target size by only a fraction of a piece, and no step copies more than 16 KiB.
+/// Below 16 KiB the table is one allocation, which is resized in steps of 512 bytes. Above that, it adds and removes *pieces* of 16 KiB.
+/// The table therefore exceeds its target size by less than a piece, and no step copies more than 16 KiB.
 ///
 /// All words are written atomically, because a piece may be an arena page that a lock-free reader reaches through a stale offset.
 struct LineTable: ~Copyable {
@@ -61,7 +61,7 @@ struct LineTable: ~Copyable {
         while pieces > 0 { removePiece(memory) }
     }
 
-    /// Rounds a line count to a supported size. Beyond the first piece, another is only added once three quarters of it are needed.
+    /// Rounds a line count to a supported size. Above 16 KiB, another 16 KiB piece is added only once three quarters of it are needed.
     @inline(__always)
     private static func rounded(_ wanted: Int) -> Int {
         wanted <= pieceLines

@@ -27,11 +27,11 @@ package enum PolicyState {
     /// The number of hits, up to 3, since ``TinyLFU`` last requeued the entry.
     package static let frequencyMask: UInt8 = 0b0000_1100
     package static let frequencyShift: UInt8 = 2
-    /// Set while an explicitly written entry is in the window. Such an entry bypasses the admission filter.
+    /// Set while an explicitly written entry is in TinyLFU's admission window. Such an entry bypasses the admission filter.
     package static let admitted: UInt8 = 0b0100_0000
     package static let all = queueMask | frequencyMask | admitted
 
-    /// Returns the state after a ``PolicyKind/tinyLFU`` hit, or `nil` if it is unchanged, so that a reader need not take the lock.
+    /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. Returns `nil` if the state is unchanged, so a reader can skip the lock.
     @inline(__always)
     package static func afterHit(_ state: UInt8) -> UInt8? {
         state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift)

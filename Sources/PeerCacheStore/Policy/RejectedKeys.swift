@@ -1,12 +1,12 @@
-/// A fixed-size sample of the keys that ``TinyLFU`` has recently rejected, with the era of their last use.
+/// A fixed-size sample of the keys that ``TinyLFU`` has recently rejected, with the time of their last use on the ``EraClock``.
 ///
-/// The sampling rate falls as the cache grows, so a record lasts for about as many rejections as there are entries.
+/// The sampling rate falls as the cache grows, so a record is overwritten after about as many rejections as the cache has entries.
 struct RejectedKeys {
     private static let count = 256
     private static let eraBits: UInt64 = 6
     private static let eraMask: UInt8 = 0b11_1111
 
-    /// Four records in each word. A record has ten bits of the key's hash, which are never all zero, and six bits of an era.
+    /// Each word holds four records. A record has ten nonzero bits of the key's hash, and the low six bits of an ``EraClock`` reading.
     private var words = SIMD64<UInt64>.zero
 
     /// Whether the key is part of the sample in a cache with this many entries.
@@ -18,7 +18,7 @@ struct RejectedKeys {
         words[word] = words[word] & ~(0xFFFF &<< shift) | record &<< shift
     }
 
-    /// Returns the number of eras since the key's last use, or `nil` if it has no record. One in 1,000 other keys matches by accident.
+    /// Returns the ``EraClock`` eras since a key's last use, or `nil` if it has no record. The false positive rate is 1 in 1,000.
     func age(_ hash: UInt32, era: UInt8) -> UInt8? {
         let (word, shift, tag) = Self.position(hash), record = words[word] &>> shift & 0xFFFF
         return record &>> Self.eraBits == tag ? (era &- UInt8(truncatingIfNeeded: record)) & Self.eraMask : nil

@@ -1,11 +1,11 @@
-/// The W-TinyLFU eviction policy (Einziger et al., "TinyLFU", ACM TOS 2017). Hits do not reorder its queues, as in S3-FIFO (Yang et al.,
-/// "FIFO Queues are All You Need for Cache Eviction", SOSP 2023). Instead, a used entry is requeued when it reaches the back.
+/// The W-TinyLFU eviction policy (Einziger et al., "TinyLFU", ACM TOS 2017). As in S3-FIFO (Yang et al., "FIFO Queues are All You Need for
+/// Cache Eviction", SOSP 2023), a hit does not move an entry. Instead, a used entry is requeued when it reaches the back.
 ///
 /// New entries start in a window, whose size adapts to the hit ratio (``WindowClimber``). To enter the main queue, an entry must have been
-/// used more often than that queue's oldest idle entry. While the working set changes (``WorkingSetShift``), idle entries are evicted
-/// without this comparison. There is no fixed capacity, so the policy assumes the total cost at which memory last ran out.
+/// used more often than that queue's oldest idle entry. This admission filter is off while the working set changes (``WorkingSetShift``).
+/// The policy has no fixed capacity, so it takes the total cost at which memory last ran out as its capacity.
 struct TinyLFU: ~Copyable {
-    /// The maximum number of entries examined to find a victim. After that, the candidates are compared even if they were used recently.
+    /// The maximum number of entries examined to find a victim. At this limit, even a recently used entry may be evicted.
     static let scanMax = 256
 
     private(set) var window = PolicyList(queue: 1)
@@ -52,13 +52,13 @@ struct TinyLFU: ~Copyable {
         shift.inserted()
         guard let age = rejected.age(hash, era: era), main.back != 0 else { return }
         if shift.isDetected { return shift.rejectedKeyReturned(age: age, idleSince: shift.idleSince, era: era) }
-        // Only the second use of a new key counts, and only if the key would lose the comparison again.
+        // Count this miss as evidence of a new working set only if it is the key's second use and admission would reject the key again.
         let frequency = sketch.frequency(hash)
         guard frequency <= 2, entries.frequency(main.back) == 0, uses(main.back, entries) > frequency else { return }
         shift.rejectedKeyReturned(age: age, idleSince: entries.era(main.back), era: era)
     }
 
-    /// Records a hit. Hits on a saturated entry are ignored, because lock-free readers do not report them.
+    /// Records a hit. Hits are ignored once the entry's hit counter is at its maximum, because lock-free readers do not report them.
     @inline(__always)
     mutating func hit(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard let state = PolicyState.afterHit(entries.state(handle)) else { return }
@@ -97,7 +97,7 @@ struct TinyLFU: ~Copyable {
 
     // MARK: Eviction
 
-    /// Returns the entry to evict, or 0 if there is none but `spared`. It examines at most 256 entries.
+    /// Returns the next entry to evict other than `spared`, or 0 if there is none. This examines at most 256 entries.
     /// - Parameter incoming: The cost of the entry that needs the room, or 0 if there is none.
     mutating func victim(incoming: Int, sparing spared: UInt32, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         capacity = min(capacity, cost &+ incoming)
@@ -126,7 +126,7 @@ struct TinyLFU: ~Copyable {
                 continue
             }
             if !isLast, other != 0, requeueIfUsed(other, era: era, entries) { continue }
-            // An entry that lost to a candidate, or is displaced by a growing window, is compared again with the main queue's next entry.
+            // If the main queue is too large and the window has room, move `other` to the window, where it competes for admission again.
             guard other != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(other) <= windowMax else {
                 return other
             }
@@ -147,7 +147,7 @@ struct TinyLFU: ~Copyable {
         return true
     }
 
-    /// Applies the admission filter. Explicit writes always pass, because there may be no loader that could restore them.
+    /// Returns whether `candidate` may displace `other`. Explicit writes always may, because there may be no loader to restore them.
     private func isAdmitted(_ candidate: UInt32, insteadOf other: UInt32, _ entries: some PolicyEntries) -> Bool {
         entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(other, entries)
     }

@@ -1,16 +1,16 @@
-/// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). It keeps
-/// its direction while the hit ratio rises, and reverses otherwise. The step size decays until the hit ratio jumps.
+/// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). The size
+/// moves in one direction while the hit ratio rises, and reverses otherwise. The steps shrink until the hit ratio changes abruptly.
 struct WindowClimber {
     static let shareMin = 0.01
     static let shareMax = 0.8
     private static let stepMax = 0.0625
     private static let stepDecay = 0.98
-    /// The additional decay when the direction reverses.
+    /// An additional factor by which the step size shrinks when the search reverses its direction.
     private static let reversalDecay = 0.7
     /// A change in the hit ratio of this size indicates a new workload.
     private static let jump = 0.05
     private static let requestsPerEntry = 10
-    /// A period is sized for at least this many entries. Shorter periods are so noisy that the search would keep restarting.
+    /// A measurement period is sized for at least this many entries, because noise in shorter periods would keep restarting the search.
     private static let entriesMin = 400
 
     /// The window's fraction of the total capacity.
