@@ -185,7 +185,7 @@ package final class MutualTLS: Sendable {
                 "security: .mutualTLS needs the package's TLS trait: .package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS")
     }
 
-    package func follow() async {}
+    package func reloadPeriodically() async {}
     func secure(_ channel: any Channel, isDialer: Bool, mayAgree: @escaping (String) -> Bool = { _ in true }) throws {}
 }
 
