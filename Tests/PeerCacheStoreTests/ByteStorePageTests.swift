@@ -18,7 +18,7 @@ import PeerCacheTestTraits
                 let stored = try run(pages)
                 #expect(stored > 800, "request \(number)")
             } catch let error as StoreError {
-                #expect(error.description.contains("refused"), "request \(number)")
+                #expect(error.description.contains("failed to allocate"), "request \(number)")
             }
         }
     }
