@@ -14,8 +14,8 @@ extension Cache {
     /// returns, this process never reads the old value, even if the task was cancelled. Other processes can read it until the removal is
     /// acknowledged. If this process exits first, the old value can remain until it expires.
     ///
-    /// A retry can also remove a newer value, so use ``remove(_:)`` for cache-only values. Pending invalidations use at most a sixteenth of
-    /// `memory`. If they need more, the affected caches are emptied on all peers.
+    /// A retry can also remove a newer value, so use ``remove(_:)`` for cache-only values. Pending invalidations use at most `memory / 16`
+    /// bytes. If they need more, the affected caches are emptied on all peers.
     public func invalidate(_ key: Key) async {
         let bytes = key.keyBytes
         try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(bytes) }

@@ -49,7 +49,7 @@ extension CachePeer {
     }
 
     /// Shuts the peer down gracefully, for programs without a `ServiceGroup`. Returns once ``run()`` has handed off the values that only
-    /// this peer stores, which takes at most `leaveGrace` plus `handOverTimeout` plus a few seconds.
+    /// this peer stores, which takes at most a few seconds longer than `leaveGrace + handOverTimeout`.
     ///
     /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call it before
     /// ``run()``, that method returns immediately.

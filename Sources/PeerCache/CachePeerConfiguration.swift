@@ -42,9 +42,9 @@ public struct CachePeerConfiguration: Sendable {
     /// The peer's memory budget, from 2 MiB up to the memory of the machine or its container. Defaults to 64 MiB.
     ///
     /// Three quarters go to the store, including overhead. One eighth goes to the near cache, measured by encoded size, and to tracking
-    /// other peers' near-cache entries. The last eighth goes to connection buffers. Each buffer has its own limit, which is the largest of
-    /// 1 MiB, two maximum-size values and a sixteenth of `memory`, so the buffers can exceed their share if many peers stop reading. In
-    /// addition to `memory`, the process needs about 30 MiB for code and tables, plus room for large values in transit.
+    /// other peers' near-cache entries. The last eighth goes to connection buffers. Each buffer is limited to
+    /// `max(1 MiB, 2 * limits.valueBytesMax, memory / 16)`, so the buffers can exceed their share if many peers stop reading. In addition
+    /// to `memory`, the process needs about 30 MiB for code and tables, plus room for large values in transit.
     public var memory = ByteCount.megabytes(64)
 
     /// The policy that chooses entries to evict when memory is full. It may differ between peers. Defaults to `.tinyLFU`.
@@ -80,7 +80,7 @@ public struct CachePeerConfiguration: Sendable {
     public var leaveGrace: Duration = .milliseconds(500)
 
     /// How long a graceful shutdown waits for other peers to fetch this peer's keys, 0...10 min. Defaults to 20 s. With zero, values that
-    /// only this peer stores are lost. Keep this timeout plus `leaveGrace` below the time after which the system kills the process.
+    /// only this peer stores are lost. Keep `handOverTimeout + leaveGrace` below the time after which the system kills the process.
     public var handOverTimeout: Duration = .seconds(20)
 
     /// The number of bytes per second that this peer may fetch when it takes over keys, 64 KiB...16 GiB. A higher rate finishes sooner but
@@ -193,8 +193,8 @@ public struct CachePeerConfiguration: Sendable {
         /// value that it would evict, so a scan does not displace hot values. Values written by `set` are always admitted. This policy
         /// saves the most loads, and takes 8 bytes more per entry than ``lru``.
         public static let tinyLFU = EvictionPolicy(kind: .tinyLFU)
-        /// Evicts the least recently used entry, regardless of how often it was used. Access times have a resolution of a sixteenth of the
-        /// time that the store takes to replace its contents.
+        /// Evicts the least recently used entry, regardless of how often it was used. Access times have a resolution of `T / 16`, where `T`
+        /// is the time that the store takes to replace its contents.
         public static let lru = EvictionPolicy(kind: .lru)
         /// An alias for ``tinyLFU``, which incorporates the queues of S3-FIFO.
         public static let s3fifo = tinyLFU
@@ -269,7 +269,7 @@ public struct CachePeerConfiguration: Sendable {
     }
     /// The resource limits that protect a peer from overload.
     public struct Limits: Sendable {
-        /// The maximum size of a value, 1 byte...64 MiB. Defaults to 8 MiB. It is capped at an eighth of the store (6 MiB by default).
+        /// The maximum size of a value, 1 byte...64 MiB. Defaults to 8 MiB, but is capped at `memory * 3 / 32` (6 MiB by default).
         public var valueBytesMax = 8 * 1024 * 1024
         /// The maximum number of requests in flight to one peer, 1...1,000,000. Further calls throw `.overloaded`. Defaults to 8,192.
         public var requestsPerPeerMax = 8192

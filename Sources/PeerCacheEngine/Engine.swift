@@ -27,8 +27,8 @@ package final class Engine: Sendable {
     ) {
         (self.cluster, self.store, self.loadsMax) = (cluster, store, loadsMax)
         (loaders, batches) = (TaskOwner(countMax: loadsMax), TaskOwner(countMax: loadsMax))
-        // The near cache and the sharer directory (which peers near-cache which keys) together get an eighth of the budget. The directory
-        // needs less, because a 32-byte directory entry tracks a near-cache entry of a few hundred bytes.
+        // The near cache and the sharer directory (which peers near-cache which keys) together get `memoryBytes / 8`. The directory needs
+        // less, because a 32-byte directory entry tracks a near-cache entry of a few hundred bytes.
         let sharerBytes = memoryBytes / 64, nearBytes = memoryBytes / 8 - sharerBytes
         let near = NearStore(limits: .init(entriesMax: max(16, nearBytes / 128), costMax: nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: sharerBytes)

@@ -30,9 +30,9 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     // MARK: Suspicion
 
-    /// The minimum suspicion timeout is this factor (1...100) × max(1, log10 N) × `period`.
+    /// The minimum suspicion timeout is `suspicionFactor * max(1, log10(N)) * period`, where `N` is the cluster size. The range is 1...100.
     package var suspicionFactor = 3
-    /// The maximum suspicion timeout is this factor (1...100) × the minimum.
+    /// The ratio of the maximum suspicion timeout to the minimum, 1...100.
     package var suspicionMaxFactor = 6
     /// The number of other peers that must confirm a suspicion to reduce its timeout to the minimum, 0...16.
     package var confirmations = 2
@@ -53,7 +53,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var gossipEvery: Duration = .milliseconds(200)
     /// The number of members that each gossip round is sent to, 1...64.
     package var gossipMembers = 3
-    /// Each update is sent this factor (1...100) × ⌈log10(N + 1)⌉ times.
+    /// Each update is sent `sendsFactor * ceil(log10(N + 1))` times, where `N` is the cluster size. The range is 1...100.
     package var sendsFactor = 4
     /// The byte limits for the updates in a probe message, and in a gossip round to one member. Each is 256 bytes...32 KiB.
     package var piggybackBytesMax = 1_200
@@ -67,7 +67,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var contactGap: Duration = .seconds(5)
     /// The maximum size of the table, including departed members, 2...65,536. It also limits the members listed in one message.
     package var membersMax = 4_096
-    /// The number of departed members to keep, or four times the number of present members if that is larger. The oldest are purged first.
+    /// The table keeps `max(departedMax, 4 * N)` departed members, where `N` is the number of present members. The oldest are purged first.
     package var departedMax = 1_024
     /// The number of whole hours for which departed members are kept, 1...1,000.
     package var departedHours: UInt64 = 24

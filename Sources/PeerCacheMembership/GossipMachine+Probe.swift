@@ -127,7 +127,7 @@ extension GossipMachine {
         if measured { noteRoundTrip((now - current.startedAt).nanosecondsSaturating) }
     }
 
-    /// Updates `roundTrip`, a lower-quartile estimate, in steps of 1/16. A lower sample moves it three times as far as a higher sample.
+    /// Updates the lower-quartile estimate `roundTrip`. A higher sample adds `roundTrip / 64`; a lower one subtracts `3 * roundTrip / 64`.
     private mutating func noteRoundTrip(_ sample: Int64) {
         if roundTrip == 0 { return roundTrip = max(1, sample) }
         let step = max(4, roundTrip / 16)

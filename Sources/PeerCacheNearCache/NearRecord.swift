@@ -56,7 +56,7 @@ struct NearRecord {
     var epoch: UInt16 { UInt16(words[2] >> 48) }
     var clock: UInt64 { words[3] }
     var stamp: Stamp { Stamp(clock: words[3], origin: UInt32(truncatingIfNeeded: words[4])) }
-    /// The size of the encoded value and the key, plus ``NearStore/overheadBytes``.
+    /// The entry's cost in bytes: `encodedBytes + key.count` + ``NearStore/overheadBytes``.
     var cost: Int { Int(words[4] >> 32) }
     var cache: UInt16 { UInt16(truncatingIfNeeded: words[5]) }
     /// The lower half of the hash, which the index stores. The upper half selects the shard and the watermark.

@@ -27,7 +27,7 @@ extension NearStore {
     /// Stores an object, and evicts other entries if necessary. An entry with the same stamp is replaced, because its expiry may differ.
     /// - Parameters:
     ///   - key: The key, which is not stored if it exceeds 65,535 bytes.
-    ///   - encodedBytes: The size of the encoded value. The entry's cost is this plus the key's length and ``overheadBytes``.
+    ///   - encodedBytes: The size of the encoded value. The entry's cost is `encodedBytes + key.count` + ``overheadBytes``.
     ///   - expires: The expiry on the same clock as `nowMilliseconds`, or `UInt64.max` for none.
     ///   - nowMilliseconds: The time on the monotonic clock.
     ///   - token: The result of ``token(hash:cache:)`` from before the value was requested. The invalidation watermark applies only if the
@@ -150,7 +150,7 @@ extension NearStore {
 extension NearStore {
     private static let evictionsPerLock = 64
 
-    /// Returns whether an entry takes at most an eighth of the limit. This cap keeps one insertion from emptying the store.
+    /// Returns whether an entry costs at most `costMax / 8`. This cap keeps one insertion from emptying the store.
     private func isAllowed(_ charge: Int) -> Bool {
         charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0
     }

@@ -25,7 +25,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     package struct Limits: Sendable, Hashable {
         /// The maximum number of entries, up to `Int32.max`. Zero disables the store.
         package var entriesMax: Int
-        /// The maximum total bytes of encoded values, keys and ``NearStore/overheadBytes``. One entry may take at most an eighth.
+        /// The maximum total bytes of encoded values, keys and ``NearStore/overheadBytes``. The limit per entry is `costMax / 8`.
         package var costMax: Int
 
         /// Creates limits, and clamps them to the allowed ranges.

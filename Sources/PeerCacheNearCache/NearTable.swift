@@ -4,7 +4,7 @@ internal import Synchronization
 /// The hash index and the records of one shard, in a single allocation. All words are atomic, because readers race with the writer. To
 /// grow, a shard builds a new table and retires the old one.
 ///
-/// The index uses linear probing and is at most half full. Each 8-byte slot has a tag and the record's position plus 1, or is zero.
+/// The index uses linear probing and is at most half full. An 8-byte slot has a tag and the record's `position + 1`, or is zero if empty.
 struct NearTable {
     typealias Words = UnsafeMutablePointer<Atomic<UInt64>>
 

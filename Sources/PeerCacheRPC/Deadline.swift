@@ -72,8 +72,8 @@ extension Cluster {
 
     /// Returns the deadline of a multi-key call that began at `start`, in monotonic nanoseconds.
     ///
-    /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because the batches for each owner are sent sequentially. A call
-    /// that sends large values gets one timeout for every 8 MiB instead, if that is longer.
+    /// The call gets `ceil(max(keyCount / keysMax, byteCount / 8 MiB))` timeouts, because the batches for each owner are sent sequentially.
+    /// `keysMax` is ``WireLimits/keysMax``.
     package func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
         let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
         return start + callTimeout * Int64(extraTimeouts + 1)

@@ -6,7 +6,7 @@ struct PageRecord {
     /// The links of the list that contains this page: a size class's list, the pool or the decommitted pages. Zero ends the list.
     var next: UInt32 = 0
     var previous: UInt32 = 0
-    /// The head of the free list, as an offset in the page divided by 8, or ``none`` if the only free items have never been used.
+    /// The head of the free list, as `offsetInPage / 8`, or ``none`` if the only free items have never been used.
     var free: UInt16 = 0
     var used: UInt16 = 0
     /// The number of distinct items that have been allocated since the shard took the page.
@@ -37,11 +37,11 @@ extension UnsafeMutablePointer<PageRecord> {
 
 /// The page allocator of a store. It reserves one address range and divides it into 16 KiB pages, which shards take from a shared pool.
 ///
-/// Page n starts at `base` + n × 16 KiB, and numbering starts at 1, so offset 0 is never valid. Memory is charged to the budget before it
-/// is committed. Free pages in the pool stay charged, because they are still resident.
+/// Page `n` starts at `base + n * pageBytes`, and numbering starts at 1, so offset 0 is never valid. Memory is charged to the budget before
+/// it is committed. Free pages in the pool stay charged, because they are still resident.
 ///
-/// Memory is committed and decommitted in *units*. A unit is one page, or one system page if that is larger. A unit is returned to the
-/// system only when all its pages are free.
+/// Memory is committed and decommitted in *units*. A unit has `max(pageBytes, systemPageSize)` bytes. A unit is returned to the system only
+/// when all its pages are free.
 struct Arena: ~Copyable {
     static let pageBytes = 16 << 10
     /// The bytes charged for a page, including its record.

@@ -39,7 +39,7 @@ package struct BucketDigest: Hashable, Sendable {
         }
     }
 
-    /// Returns the time unit of a stamp, which is its milliseconds divided by 65,536.
+    /// Returns the time unit of a stamp, which is `stamp.milliseconds / 65_536`.
     package static func unit(_ stamp: Stamp) -> UInt32 { UInt32(truncatingIfNeeded: stamp.clock >> 32) }
 
     /// Returns the digest advanced to a later time unit. Two digests must be at the same unit before they can be compared.

@@ -2,8 +2,8 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// Registers a cache and returns its index. Registering the same name again returns the same index.
-    /// A cache takes about 200 bytes. Every 16th cache also takes 256 bytes plus 512 per shard. Values are evicted to make room if needed.
+    /// Registers a cache and returns its index. Registering the same name again returns the same index. A cache takes about 200 bytes.
+    /// Every 16th cache also takes `256 + 512 * shardCount` bytes. Values are evicted to make room if needed.
     /// - Throws: If the name exceeds 128 bytes of UTF-8, there are already 4,096 caches, or there is no room. The store is then unchanged.
     package func register(_ cache: String) throws(StoreError) -> CacheIndex {
         let bytes = cache.utf8.count

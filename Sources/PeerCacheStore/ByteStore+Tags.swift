@@ -52,8 +52,8 @@ extension ByteStore {
 
     // MARK: Memory of the log
 
-    /// Doubles the log's current generation, up to a 64th of the store's limit. Once the generation has that size, each call sweeps one
-    /// more slice of the store instead, and the call that completes the sweep starts a new generation.
+    /// Doubles the log's current generation, up to `limit / 64` bytes. Once the generation has that size, each call sweeps one more slice
+    /// of the store instead, and the call that completes the sweep starts a new generation.
     private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
         let log = tagLog, slotCount = log.slotCount
         let slotsMax = min(Self.tagSlotsMax, shared.budget.pointee.limit / 64 / TagRemovalTable.slotBytes)

@@ -9,7 +9,7 @@ extension ByteStore {
     private static let donorRoundsMax = 4
 
     /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.discarded`. That happens if
-    /// the key exceeds 1,024 bytes, the value exceeds an eighth of the limit or has already expired, or there is no room.
+    /// the key exceeds 1,024 bytes, the value exceeds `limit / 8` bytes or has already expired, or there is no room.
     /// - Parameters:
     ///   - tags: The value's tags, encoded as in ``ValueTags/bytes``.
     ///   - ttl: The lifetime from the stamp's time, or `nil` for no expiry. It is rounded down to 64 ms and capped at about four years.

@@ -44,7 +44,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     ///   - shards: A power of two in `1...256`, with at least 64 KiB of the limit per shard. If it is `nil`, the store uses up to 8 shards
     ///     of at least 4 MiB each, or up to 32 shards of at least 16 MiB each.
     ///   - pages: The source of the store's memory.
-    ///   - limitMax: The highest limit that ``setLimit(_:)`` may set later. The default is four times `limit`.
+    ///   - limitMax: The highest limit that ``setLimit(_:)`` may set later. The default is `4 * limit`.
     ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit, instead of only occasionally (see ``EraClock``).
     package init(
         limit: Int, policy: PolicyKind = .lru, shards: Int?, pages: PageSource = PageSource(), limitMax: Int? = nil,

@@ -3,7 +3,7 @@ package import PeerCacheCore
 /// A reference to the 48-byte header of a value or tombstone in the arena. The key and value are stored separately, in chunks.
 ///
 /// Lock-free readers read bytes 0...31, and the rest belongs to the shard's lock. All words are still accessed atomically, because a reader
-/// with a stale handle may read any of them. A handle is the arena offset divided by 16, and 0 means no entry.
+/// with a stale handle may read any of them. A handle is `arenaOffset / 16`, and 0 means no entry.
 struct EntryRef {
     static let bytes = 48
     /// The length of the prefix that lock-free readers read.
@@ -159,9 +159,9 @@ package enum Lifetime {
     /// The longest lifetime, about 4.3 years. It is 18 hours below `Tick.horizon`, so that an expiry cannot wrap if the clock steps back.
     static let ticksMax = Int64(Tick.horizon) - (1 << 20)
 
-    /// Returns the stamp's time plus `ttl` and the stale window, rounded down to a 64 ms tick so that all replicas agree. The result is at
-    /// most ``ticksMax`` after `now`, and no input can overflow. Returns `nil` if the entry has already expired. Without a stale window,
-    /// that includes every `ttl` of zero or less.
+    /// Returns `stampTime + ttl + staleWindow`, rounded down to a 64 ms tick so that all replicas agree. The result is at most ``ticksMax``
+    /// after `now`, and no input can overflow. Returns `nil` if the entry has already expired. Without a stale window, that includes every
+    /// `ttl` of zero or less.
     package static func expiry(of stamp: Stamp, ttl: Duration, staleWindow: UInt32 = 0, now: Tick) -> Tick? {
         guard ttl > .zero || staleWindow > 0 else { return nil }
         let (seconds, attoseconds) = ttl.components

@@ -132,7 +132,7 @@ struct EvictionOrder: ~Copyable {
     }
 
     /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
-    /// this time. The ``EraClock`` wraps around, so a value appears too young after 16 times as many inserts as the shard has entries.
+    /// this time. The ``EraClock`` wraps around, so a value appears too young after `16 * n` inserts into a shard of `n` entries.
     @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
         let oldest = owners.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest

@@ -69,8 +69,8 @@ struct IndexLine {
 
 /// A tagged pointer in the index. It is either zero, or refers to a block of lines or to a directory of more such words.
 ///
-/// Bit 31 marks a directory, bits 3...30 are the arena offset divided by 128, and bits 0...2 encode the size. A block has 2, 4 … 16 lines,
-/// and a directory has 2^5 to 2^10 words.
+/// Bit 31 marks a directory, bits 3...30 are `arenaOffset / 128`, and bits 0...2 encode the size. A block has 2, 4 … 16 lines, and a
+/// directory has 2^5 to 2^10 words.
 struct IndexWord: Equatable {
     var bits: UInt32
 
@@ -82,7 +82,7 @@ struct IndexWord: Equatable {
     @inline(__always)
     init(bits: UInt32) { self.bits = bits }
 
-    /// - Parameter item: The arena offset divided by 8.
+    /// - Parameter item: The slab item's identifier, `arenaOffset / 8`.
     init(item: UInt32, lines: Int) { bits = (item >> 4) << 3 | UInt32(lines / 2 - 1) }
     init(item: UInt32, depth: Int) { bits = 1 << 31 | (item >> 4) << 3 | UInt32(depth - Self.depthMin) }
 
@@ -90,7 +90,7 @@ struct IndexWord: Equatable {
     var isEmpty: Bool { bits == 0 }
     @inline(__always)
     var isDirectory: Bool { bits &>> 31 != 0 }
-    /// The arena offset divided by 8.
+    /// The slab item's identifier, `arenaOffset / 8`.
     var item: UInt32 { (bits & 0x7FFF_FFF8) &<< 1 }
     @inline(__always)
     var offset: Int { Int(bits & 0x7FFF_FFF8) &<< 4 }

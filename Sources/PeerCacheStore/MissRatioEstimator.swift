@@ -148,7 +148,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     // MARK: Events
 
-    /// - Parameter share: The sampling threshold, which is the sampled fraction of all keys times `UInt32.max`.
+    /// - Parameter share: The sampling threshold, `f * UInt32.max`, where `f` is the fraction of all keys that is sampled.
     mutating func read(_ hash: UInt32, _ share: UInt32, now: Tick) {
         let handle = find(hash)
         guard handle != 0 else { return }

@@ -1,7 +1,7 @@
 /// The slab allocator of one shard. It divides each page into items of one size class, and is protected by the shard's lock.
 ///
-/// An item is identified by its arena offset divided by 8. Each class has a list of partly used pages and a list of full pages. A page
-/// returns to the pool as soon as it is empty. Compaction *closes* pages, which excludes them from allocation while items move out.
+/// An item is identified by `arenaOffset / 8`. Each class has a list of partly used pages and a list of full pages. A page returns to the
+/// pool as soon as it is empty. Compaction *closes* pages, which excludes them from allocation while items move out.
 struct Slab: ~Copyable {
     struct Class {
         /// The heads of the lists of partly used pages and of full pages. Zero means an empty list.

@@ -6,7 +6,7 @@ internal import PeerCacheCore
 /// would not fit otherwise. A shared watermark can only be too high, so it may cause a miss but never a stale hit.
 struct SlotTable: ~Copyable {
     let slots: Range<Int>
-    /// The binary logarithm of the number of watermarks per slot, in `0...3`.
+    /// Each slot has `1 << watermarkBits` watermarks. The range is `0...3`.
     private let watermarkBits: Int
     private let storedBits: UnsafeMutablePointer<UInt64>
     private let clocks: UnsafeMutablePointer<UInt64>

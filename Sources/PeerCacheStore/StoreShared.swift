@@ -50,7 +50,7 @@ struct ShardAges: ~Copyable {
 
     /// A writer evicts from another shard only if that shard's oldest value is older than this many ticks, or about four seconds.
     private static let marginTicks: Int32 = 64
-    /// The other shard's oldest value must also be more than this many times as old as the oldest value in the writer's shard.
+    /// Evicting from another shard also requires `otherAge > factor * ownAge`, where each age is that of the shard's oldest value.
     private static let factor: Int32 = 2
     private static let scanMax = 8
 

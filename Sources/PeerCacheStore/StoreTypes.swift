@@ -95,7 +95,7 @@ package struct CacheUsage: Hashable, Sendable {
     /// The number of values, without tombstones.
     package var entries = 0
     package var tombstones = 0
-    /// The bytes used by values and tombstones. Each takes 56 for its header and the index, plus its key and value, rounded up.
+    /// The bytes used by values and tombstones. Each takes `56 + key.count + value.count`, rounded up, where 56 covers header and index.
     package var bytes = 0
     /// The part of `bytes` that values use.
     package var valueBytes = 0

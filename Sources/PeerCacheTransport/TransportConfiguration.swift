@@ -65,8 +65,8 @@ package struct ConnectionLimits: Sendable {
     package var unresponsiveTimeout: Duration = .milliseconds(Int64(WireLimits.unresponsiveMilliseconds))
     /// The maximum number of chunked requests being assembled at a time.
     package var assembliesMax = 256
-    /// The maximum bytes of chunked values being assembled at a time. It must be at least ``largeBytesMax`` plus one value, or the receiver
-    /// rejects values that the sender admitted.
+    /// The maximum bytes of chunked values being assembled at a time. It must be at least ``largeBytesMax`` + ``valueBytesMax``, or the
+    /// receiver rejects values that the sender admitted.
     package var assemblyBytesMax = 64 * 1024 * 1024
     package var assemblyTimeout: Duration = .seconds(10)
     /// The maximum size of a value. Larger values are rejected.

@@ -260,7 +260,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         case .everywhere(let bytes, let stamp, let schema):
             guard cluster.clock.accepts(stamp) else { return .none }
             guard let content = try? decode(bytes) else { return incompatible(with: other) }
-            // Earlier versions of PeerCache send no fingerprint, so their values are assumed to lack properties if the type has any.
+            // Older PeerCache versions send no schema fingerprint, so `adopt` treats their values as incomplete if the type has properties.
             retire(state.withLock { adopt(content, stamp, schema: schema, &$0) })
             if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
                 cluster.logger.notice(

@@ -27,7 +27,7 @@ public protocol TierStore: Sendable {
 public struct TierEntry: Sendable, Hashable {
     /// The key, which starts with `peercache:1:`. It has up to 1,294 bytes, or 1,806 if the cluster and cache names consist of colons.
     public let key: [UInt8]
-    /// The value, which has at least 13 bytes and at most 34 bytes more than the largest cache value.
+    /// The value, which has `13...(n + 34)` bytes, where `n` is the size of the largest cache value.
     public let value: [UInt8]
     /// The time after which the store should drop the entry, or nil if it never expires.
     public let lifetime: Duration?

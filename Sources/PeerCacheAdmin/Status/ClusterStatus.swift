@@ -102,7 +102,7 @@ struct CacheTotals: Sendable {
     /// Whether the cache is empty and was not used in the last minute.
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
     /// The rate of reads that found a cached value. A read that makes another peer load counts as a hit for its caller, and a miss without
-    /// a loader causes no load. Neither rate covers all uncached reads, so the larger of `loads` and `misses` is subtracted.
+    /// a loader causes no load. Neither rate covers all uncached reads, so `max(loads, misses)` is subtracted.
     var hits: Double { summedHits ?? max(0, readCount - max(loads, misses)) }
     /// The sum of each cache's own ``hits``. It is set only if these totals combine several caches.
     var summedHits: Double?

@@ -29,7 +29,7 @@ package struct ClusterTime: Sendable {
     }
 
     private var hybrid = HybridLogicalClock()
-    /// The cluster time minus the monotonic time, in milliseconds.
+    /// The offset `clusterTime - monotonicTime`, in milliseconds.
     package private(set) var offset: Int64
     /// The peer's start time, in monotonic milliseconds.
     private let startedAt: Int64

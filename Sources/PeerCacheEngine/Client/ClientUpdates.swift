@@ -52,7 +52,7 @@ extension UntypedCache {
 extension PrimaryBackupCache {
     /// Reads the key at its owner, calls `decide`, and writes the result if the key's latest known stamp is unchanged.
     package func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
-        // In tests, a primary-backup cache can simulate a strict one. It must then reject updates too, as in production.
+        // Strict caches do not support updates, so also reject them when a test uses this cache to simulate a strict one.
         if cache.options.scheme != nil { throw cache.updateUnsupportedError }
         var wantsLock = false
         return try await client.run(.update, key.hash) { step, routing, deadline -> KeyClient.Attempt<Result> in

@@ -6,7 +6,7 @@ package struct KeyList: Sendable {
     private(set) var hashes: [UInt64] = []
     /// The offset in `bytes` at which each key ends.
     private var ends: [Int] = []
-    /// A linear-probing hash table of each key's index + 1, where 0 is empty. Its size is a power of two, and it is at most half full.
+    /// A linear-probing hash table of each key's `index + 1`, where 0 is empty. Its size is a power of two, and it is at most half full.
     private var table: [Int]
     private let secret: HashSecret
 

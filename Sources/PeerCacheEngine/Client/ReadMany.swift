@@ -10,7 +10,7 @@ extension UntypedCache {
 
     /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
     /// - Parameters:
-    ///   - deadline: A monotonic time in nanoseconds. No operation starts if less than twice the slowest duration so far remains.
+    ///   - deadline: A monotonic time in nanoseconds. An operation starts only if `now + 2 * longestDurationSoFar < deadline`.
     ///   - find: The operation, which receives the index of a key.
     /// - Returns: The results with their indices, in no particular order.
     package func loadMany<Output: Sendable>(

@@ -35,7 +35,7 @@ package final class WriteJournal: Sendable {
         if !state.withLock({ $0.journal.record(entry, at: owner) }) { cluster.counters.add(.journalOverflows) }
     }
 
-    /// Empties the journal after the clock has moved backwards. Writes from before that clock change never reached other peers.
+    /// Empties the journal after the clock has moved backwards. The recorded writes need no replay, because they never reached other peers.
     package func startOver() {
         state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } }
     }

@@ -40,7 +40,7 @@ package final class RecentInvalidations: Sendable {
         return entries.withLock { hashes.words[slot].load(ordering: .relaxed) == hash ? $0[slot] : nil }
     }
 
-    /// Returns a stamp at or above every invalidation of the key. A local load that began before it must not be shared.
+    /// Returns an upper bound on the stamps of the key's invalidations. A read must not share a local load whose start stamp is lower.
     func loadFence(for hash: UInt64) -> Stamp { entries.withLock { $0[Self.slot(hash)].stamp } }
 
     package func removeAll() { entries.withLock { $0 = [Entry](repeating: Entry(), count: Self.slotCount) } }

@@ -119,7 +119,7 @@ package final class NearCoherence: Sendable {
         receivers.withLock { receivers in
             if let receiver = receivers.byPeer[peer] { return receiver }
             receivers.count &+= 1
-            // Start from the clock, so that the numbers are above any that the peer received before its state was discarded.
+            // Start the sequence numbers at the clock reading, so that they exceed any sent by an earlier `Reader` for the same peer.
             let receiver = Reader(peer, bit: 1 << (receivers.count % 64), number: clock.reading())
             receivers.byPeer[peer] = receiver
             return receiver

@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// Decides when a removal that every member must acknowledge is complete (`Protocol.md, "Tags"`).
 ///
-/// A member acknowledges only if it has the caller's placement. Otherwise a peer that is unknown to the caller may have taken over some of
-/// that member's slots. This is a pure state machine that both the library and the simulator drive.
+/// A member acknowledges only if it and the caller use the same placement. If the placements differ, a peer that the caller does not know
+/// may have taken over some of the member's slots. The library and the simulator both drive this pure state machine.
 package struct RemovalRounds: Sendable {
     package enum Step: Sendable {
         case done

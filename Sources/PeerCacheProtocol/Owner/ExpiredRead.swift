@@ -29,11 +29,11 @@ package struct RefreshPoint: Hashable, Sendable {
     private let fraction: UInt64
     private static let whole: UInt64 = 1 << 16
 
-    /// - Parameter share: The fraction of the time to live. It is clamped to the range from 0 to 1.
+    /// - Parameter share: The fraction of the time to live. It is clamped to `0...1`.
     package init(_ share: Double) { self.fraction = UInt64(max(0, min(share, 1)) * Double(Self.whole)) }
 
-    /// Whether a value is due for a refresh. The key and stamp add a jitter of up to half of the lifetime that remains after the configured
-    /// point, so that values which were loaded together are not refreshed together.
+    /// Whether a value is due for a refresh. The key and stamp select a delay of up to `(1 - share) * ttl / 2`, where `share` is the
+    /// configured fraction of the time to live, so that values which were loaded together are not refreshed together.
     /// - Parameter leftMilliseconds: The remaining time to live, or `nil` if the value does not expire.
     package func isReached(hash: UInt64, stamp: Stamp, leftMilliseconds: UInt64?, nowMilliseconds: UInt64) -> Bool {
         guard let left = leftMilliseconds, left > 0 else { return false }

@@ -13,7 +13,7 @@ package struct VoterMachine: Sendable {
     package internal(set) var placement = Placement.empty
     /// The clock reading at which this peer adopted the placement.
     var entered: UInt64 = 0
-    /// The later of `entered` and the time of the latest known vote under an earlier placement, including times learned from seals.
+    /// `max(entered, t)`, where `t` is the time of the latest known vote under an earlier placement, including times learned from seals.
     var since: UInt64 = 0
     /// The clock reading of this peer's last vote under the current placement.
     var votedAt: UInt64 = 0

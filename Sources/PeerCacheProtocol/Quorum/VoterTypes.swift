@@ -102,7 +102,7 @@ package struct VoterConfiguration: Hashable, Sendable {
     /// How long a peer waits after a placement change for all voters to respond, before it settles for a quorum. Members often join in
     /// quick succession, and voting in each short-lived list would make more work for the voters that come later.
     package var voterWaitTime: Duration = .milliseconds(300)
-    /// The interval between seals while this peer is waiting to vote. It gradually backs off to 16 times this value.
+    /// The interval between seals while this peer is waiting to vote. It gradually backs off to `16 * sealInterval`.
     package var sealInterval: Duration = .milliseconds(250)
     /// The interval at which a peer that has lost a slot, or is the first to vote on it, polls the slot's voters.
     package var queryInterval: Duration = .milliseconds(500)

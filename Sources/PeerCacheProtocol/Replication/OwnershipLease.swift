@@ -66,7 +66,7 @@ package struct OwnershipLease: Sendable {
         members[me] = Voter(renewedAt: .max / 2)
     }
 
-    /// Whether a voter acknowledges the renewal of a member, given its own record of that member.
+    /// Whether a voter renews the lease of `member`, which is the requesting peer's entry in the voter's member table.
     package static func grantsRenewal(to member: Member?) -> Bool { member?.status != .dead }
 
     /// The time until which this peer may serve. After a lapse, requests must keep failing until the machine has marked the slots as

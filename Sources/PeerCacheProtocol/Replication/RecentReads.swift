@@ -21,7 +21,7 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
     private static let goldenRatio: UInt64 = 0x9E37_79B9_7F4A_7C15
     /// The odd factor of the multiply-shift hash that selects a key's cell.
     private let multiplier = Atomic(RecentReads.goldenRatio)
-    /// Each cell is either zero, or holds the upper half of a key's hash and the cache's index plus one.
+    /// Each cell is either zero, or holds the upper half of a key's hash and `cacheIndex + 1`.
     private let cells = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: cellCount)
     private let isEmpty = Atomic(true)
 

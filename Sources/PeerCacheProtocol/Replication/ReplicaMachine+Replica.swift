@@ -108,7 +108,7 @@ extension ReplicaMachine {
         var replicated: [Slot] = [], affectsTakeover = false
         for slot in slots.slots {
             guard let copy = states[slot].copy else { continue }
-            // A copy kept by the last owner has every write, so only a notice from the slot's new owner can make it stale.
+            // If this peer was the slot's most recent owner, it has missed no write unless a new owner says so. Ignore other reporters.
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
             states[slot].copy?.isStale = true
             states[slot].needsTransfer = true

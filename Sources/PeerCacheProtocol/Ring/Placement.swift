@@ -35,9 +35,9 @@ package struct Placement: Sendable {
     package var digest: UInt64
     /// All members, including those with weight zero, sorted by ID. A member index is a position in this array.
     package let members: [PlacementMember]
-    /// The number of peers per slot, from 0 to 7. It is less than requested if too few members have a weight.
+    /// The number of peers per slot, in `0...7`. It is less than requested if too few members have a weight.
     package let ranks: Int
-    /// The member index for each slot and rank, at position slot × `ranks` + rank. Every position is filled.
+    /// The member index for each slot and rank, at position `slot * ranks + rank`. Every position is filled.
     private let table: ContiguousArray<UInt16>
 
     package static let ranksMax = 7
@@ -47,7 +47,7 @@ package struct Placement: Sendable {
     /// Builds the placement of a member set. The order of `members` does not matter, and only one entry is used for each ID.
     /// - Parameters:
     ///   - digest: The digest to store. It does not affect the result.
-    ///   - ranks: The number of replicas per slot, including the owner, from 1 to 7.
+    ///   - ranks: The number of replicas per slot, including the owner, in `1...7`.
     /// - Throws: ``PlacementError`` if `ranks` or the number of members is out of bounds.
     /// - Complexity: O(slots × min(members, 16)) in time and memory, regardless of the weights.
     package static func build(members: [PlacementMember], digest: UInt64, ranks: Int) throws(PlacementError) -> Placement {

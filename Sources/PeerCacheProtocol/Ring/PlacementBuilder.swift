@@ -2,9 +2,9 @@ internal import PeerCacheCore
 
 /// Computes the table of a `Placement`. For each rank and then each slot, it picks the nearest eligible peer that has room.
 ///
-/// A peer is eligible if it is not in the slot's list yet, and is in a new zone as long as unused zones remain. It has room for ⌈1.05 × its
-/// fair share⌉ slots at each rank (Mirrokni et al., "Consistent Hashing with Bounded Loads", 2016). If zones or weights are too unequal for
-/// that, the load bound is relaxed first and the zone rule second, so that every position is always filled.
+/// A peer is eligible if it is not in the slot's list yet, and is in a new zone as long as unused zones remain. It has room for
+/// `ceil(1.05 * fairShare)` slots at each rank (Mirrokni et al., "Consistent Hashing with Bounded Loads", 2016). If zones or weights are
+/// too unequal for that, the load bound is relaxed first and the zone rule second, so that every position is always filled.
 ///
 /// The paper's ring is not used, because it moves more slots. The following figures are the worst of 20 to 200 member sets, with 2 ranks.
 /// With 150 ring points per peer, shares vary by 8 % and the bound displaces 1.5 % of the slots, different ones for each member set. One
@@ -21,7 +21,7 @@ internal import PeerCacheCore
 struct PlacementBuilder: ~Copyable {
     /// The number of peers per slot, which is at most the number of members that have a weight.
     let ranks: Int
-    /// The member index for each slot and rank, at position slot × `ranks` + rank.
+    /// The member index for each slot and rank, at position `slot * ranks + rank`.
     private(set) var table: ContiguousArray<UInt16> = []
 
     /// A member that has a weight. The buffers below identify peers by their position in `peers`.

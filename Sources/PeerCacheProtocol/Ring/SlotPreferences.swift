@@ -83,7 +83,7 @@ struct SlotPreferences: ~Copyable {
 
 /// Generates the order in which one peer visits the slots. Each slot is visited once, at increasing distances.
 struct SlotVisits {
-    /// The number of visits so far, from 0 to 16,384.
+    /// The number of visits so far, in `0...16_384`.
     private(set) var count = 0
     /// A lower bound on the distance of all later visits.
     private(set) var reached: UInt64 = 0
@@ -117,7 +117,7 @@ struct SlotVisits {
         slot = (slot &* keys.2 &+ keys.3) & mask
         slot ^= slot >> 7
         slot = (slot &* keys.4 &+ keys.5) & mask
-        // Among n exponential variables with rate w, the expected gap before the k-th smallest is 1 / (w × (n - k)).
+        // Among `n` exponential variables with rate `w`, the expected gap before the `k`-th smallest is `1 / (w * (n - k))`.
         let gap = Self.unit / (weight &* UInt64(max(1, Slot.count - count)))
         jitter = jitter &+ jitterStep
         let distance = reached &+ (gap &* UInt64(jitter >> 16)) >> 16

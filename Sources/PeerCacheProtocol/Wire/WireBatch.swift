@@ -27,7 +27,7 @@ package struct PullRequest: Hashable, Sendable {
     package static let slotsMax = 64
 
     package var slots: [Slot]
-    /// The bucket at which to start in the first slot, from 0 to 7.
+    /// The bucket at which to start in the first slot, in `0...7`.
     package var bucket: Int
     /// Whether only that one bucket is requested.
     package var isBucketOnly: Bool

@@ -77,7 +77,7 @@ extension MemberUpdate {
 }
 
 extension UInt32 {
-    /// The value minus one, or `nil` if that does not fit in a byte.
+    /// The result of `self - 1`, or `nil` if that does not fit in a byte.
     var checkedDecrement: UInt8? { self == 0 ? nil : UInt8(exactly: self - 1) }
 }
 

@@ -89,7 +89,7 @@ struct CommandTable: Sendable {
             + Command.transactions)
 
     let commands: [Command]
-    /// A hash table with linear probing. Each element is an index into `commands` plus 1, or 0 if the element is unused.
+    /// A hash table with linear probing. Each element is `index + 1` for the command at `commands[index]`, or 0 if unused.
     private var buckets = [UInt8](repeating: 0, count: 256)
 
     private init(_ commands: [Command]) {

@@ -1,4 +1,4 @@
-/// A coarse clock for approximate LRU. It counts inserts, and begins a new *era* after a sixteenth as many inserts as there are entries. An
+/// A coarse clock for approximate LRU. A new *era* begins every `entries / 16` inserts, where `entries` is the shard's entry count. An
 /// entry records the era in which it last moved to the front of its list, so further hits in that era need no write.
 ///
 /// Eras are measured in inserts because the order only matters when entries are inserted. With a fixed time interval, LRU would degrade to

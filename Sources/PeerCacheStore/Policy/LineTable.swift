@@ -16,7 +16,7 @@ struct LineTable: ~Copyable {
     private(set) var bytes = 0
     /// The number of whole 16 KiB pieces.
     var wholePieces: Int { lines / Self.pieceLines }
-    /// Twice the largest power of two that does not exceed `lines`, minus 1.
+    /// The mask is `2 * p - 1`, where `p` is the largest power of two that does not exceed `lines`.
     private var mask: UInt32 = 0
     private var pieces = 0
     private var directory: UnsafeMutablePointer<UnsafeMutableRawPointer>?

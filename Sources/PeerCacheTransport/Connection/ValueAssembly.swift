@@ -91,7 +91,7 @@ package struct StoredRequest {
     private let trace: [UInt8]
     private let tags: [UInt8]
     var kind: RequestKind { fields.kind }
-    /// The remaining fields. Its pointers are cleared, because they are no longer valid.
+    /// The rest of the request. The buffer pointers in `fields` are cleared, because they would outlive the memory they point to.
     private let fields: WireRequest
 
     package init(_ request: WireRequest) {
