@@ -32,9 +32,7 @@ package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable 
     package var customMirror: Mirror { Mirror(self, children: [:]) }
 
     /// Returns the key's XXH3-64 hash under this secret, in O(length) and without allocating.
-    package func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
-        Self.hash(key, secretAt: memory.start)
-    }
+    package func hash(_ key: UnsafeRawBufferPointer) -> UInt64 { Self.hash(key, secretAt: memory.start) }
 
     /// Like ``hash(_:)``, but takes the secret's ``address``.
     package static func hash(_ key: UnsafeRawBufferPointer, secretAt address: UnsafeRawPointer) -> UInt64 {

@@ -12,9 +12,7 @@ struct BroadcastQueue: Sendable {
         var priority: Int
         var id: PeerID
 
-        static func < (left: Rank, right: Rank) -> Bool {
-            (left.sends, left.priority, left.id) < (right.sends, right.priority, right.id)
-        }
+        static func < (left: Rank, right: Rank) -> Bool { (left.sends, left.priority, left.id) < (right.sends, right.priority, right.id) }
     }
     private var items = SortedMap<PeerID, Item>()
     private var order = SortedMap<Rank, Bool>()

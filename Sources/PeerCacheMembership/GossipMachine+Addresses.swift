@@ -71,10 +71,6 @@ extension GossipMachine {
         post(.unreachable(address), to: peer)
     }
 
-    mutating func handleUnreachable(_ address: PeerAddress) {
-        if address == me.address, shouldWarn(.unreachable) { emit(.addressUnreachable(address)) }
-    }
-
     // MARK: Dead members
 
     /// Dials a random dead member, which is the only way to heal a partition whose sides have declared each other dead. Most partitions are

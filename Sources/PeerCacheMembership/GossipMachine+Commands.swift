@@ -53,9 +53,4 @@ extension GossipMachine {
         timers = TimerQueue()
         (probe, syncs) = (nil, [])
     }
-
-    /// Closes any connection that completes its handshake after the machine has stopped. All other inputs are ignored.
-    mutating func refuseAfterStop(_ input: Input) {
-        if case .connection(let id, .established) = input { effects.append(.close(id, .leaving)) }
-    }
 }

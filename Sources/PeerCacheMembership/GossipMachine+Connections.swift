@@ -69,13 +69,11 @@ extension GossipMachine {
     private mutating func sendInitialMessages(_ member: Member, on id: ConnectionID, isFirst: Bool, dialledAt: Instant?) {
         let peer = member.record.id
         noteContact(with: peer)
-        if member.status == .dead {
-            // Tell the member that it was declared dead, so that it can refute.
-            send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: id)
-        } else if let suspicion = links[peer]?.suspicion {
+        if member.status != .dead, let suspicion = links[peer]?.suspicion {
             challengeOnNewConnection(peer, on: id)
             if let dialledAt, dialledAt >= suspicion.startedAt { clearSuspicion(peer) }
-        } else if member.status == .suspect {
+        } else if member.status == .dead || member.status == .suspect {
+            // Tell the member its status, so that it can refute.
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: id)
         }
         if let report = links[peer]?.deathReport { send(.updates(placement: digest, [report]), to: peer, on: id) }

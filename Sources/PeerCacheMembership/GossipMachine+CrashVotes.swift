@@ -56,9 +56,7 @@ extension GossipMachine {
 
     mutating func dialForCrashVote(_ peer: PeerID, _ generation: UInt64) {
         guard let current = crashVotes[peer], current.generation == generation, let member = members[peer], canDial(member.record.address)
-        else {
-            return
-        }
+        else { return }
         after(configuration.crashVoteDialInterval, .crashVoteDial(peer, generation: generation))
         guard dials.count < configuration.dialsMax else { return }
         startDial(to: member.record.address, .evidence(peer), expecting: peer, limit: configuration.crashVoteDialTimeout)

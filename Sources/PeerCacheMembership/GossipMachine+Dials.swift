@@ -82,13 +82,6 @@ extension GossipMachine {
         }
     }
 
-    /// Treats a dial that the transport never reported as timed out, so that it does not count against `dialsMax` forever.
-    mutating func dialIsOverdue(_ id: ConnectionID) {
-        guard let dial = dials[id] else { return }
-        endDial(id, dial)
-        failed(dial, .timedOut)
-    }
-
     /// Records which peer responded at a discovered address, and resets the address's backoff.
     mutating func recordSeedResponse(_ dial: Dial, answeredBy peer: PeerID) {
         seeds.change(dial.address) { seed in
@@ -110,7 +103,9 @@ extension GossipMachine {
     }
 
     /// Handles a dial that ended without a successful handshake.
-    mutating func failed(_ dial: Dial, _ outcome: ConnectionOutcome) {
+    mutating func dialFailed(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
+        guard let dial = dials[id] else { return }
+        endDial(id, dial)
         postpone(dial, atLeast: .zero)
         var isRejection = false, cooldown: Duration?
         switch outcome {

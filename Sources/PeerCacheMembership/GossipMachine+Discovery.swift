@@ -94,9 +94,8 @@ extension GossipMachine {
     /// Dials a process that reportedly has this peer's origin tag, because only a handshake can prove a duplicate.
     mutating func verifyDuplicate(_ record: MemberRecord?) {
         reportSuspectedDuplicate()
-        guard stage == .joined, let record, canVerifyDuplicate, dials.count < configuration.dialsMax, canDial(record.address) else {
-            return
-        }
+        guard stage == .joined, let record, canVerifyDuplicate, dials.count < configuration.dialsMax, canDial(record.address)
+        else { return }
         duplicateCheckedAt = now
         startDial(to: record.address, .duplicate, expecting: record.id, limit: configuration.dialTimeout)
     }

@@ -70,7 +70,6 @@ extension GossipMachine {
     private mutating func sendUpdates(to receivers: [PeerID], bytes: Int) {
         guard !receivers.isEmpty, !queue.isEmpty else { return }
         let updates = queue.next(bytes: bytes, countMax: Self.claimsMax, receivers: receivers.count, sendsMax: sendsMax)
-        if updates.isEmpty { return }
         for peer in receivers { post(.updates(placement: digest, updates), to: peer) }
     }
 

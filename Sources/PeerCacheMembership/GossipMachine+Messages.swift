@@ -35,7 +35,7 @@ extension GossipMachine {
         case .summary(let summary): compare(summary, with: peer, on: connection)
         case .fetch(let ids): answerFetch(of: ids, from: peer, on: connection)
         case .sync(let remote): mergeSyncBatch(remote, from: peer, on: connection)
-        case .unreachable(let address): handleUnreachable(address)
+        case .unreachable(let address): if address == me.address, shouldWarn(.unreachable) { emit(.addressUnreachable(address)) }
         }
     }
 
@@ -74,15 +74,11 @@ extension GossipMachine {
 
     /// Starts a full sync once received placement digests have differed from ours for a second, which is too long for updates in flight.
     private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
-        if remote == digest {
-            differsSince = nil
-        } else if let since = differsSince {
-            if now - since < Self.compareEvery { return }
-            differsSince = now
-            sendDigest(to: peer)
-        } else {
-            differsSince = now
-        }
+        guard remote != digest else { return differsSince = nil }
+        guard let since = differsSince else { return differsSince = now }
+        if now - since < Self.compareEvery { return }
+        differsSince = now
+        sendDigest(to: peer)
     }
 
     // MARK: Updates about this peer

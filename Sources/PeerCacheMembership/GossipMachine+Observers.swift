@@ -22,9 +22,7 @@ extension GossipMachine {
 
     /// Sends an observer a summary of the whole table if the digests differ. The observer then fetches the records that it lacks.
     private mutating func compare(_ remote: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
-        if remote.cutoff != departedCutoff {
-            return send(.digest(tableDigest), to: observer, on: connection)
-        }
+        if remote.cutoff != departedCutoff { return send(.digest(tableDigest), to: observer, on: connection) }
         if remote.low == digest, remote.high == secondDigest { return }
         sendSummaries(Self.everyRange, departedCutoff, to: observer, on: connection)
     }

@@ -112,36 +112,29 @@ extension GossipMachine {
 
     /// Sends a challenge on every open connection to the member, and dials a new one.
     private mutating func challenge(_ peer: PeerID) {
-        guard let member = members[peer], let link = links[peer], let suspicion = numbered(peer) else { return }
-        let ping = GossipMessage.ping(sequence: suspicion.sequence, placement: digest, updates: [accusation(of: member, suspicion)])
+        guard let link = links[peer], let ping = makeChallenge(for: peer) else { return }
         for open in link.open { send(ping, to: peer, on: open.id) }
         dialFresh(peer)
     }
 
-    /// Returns the member's suspicion, first assigning a sequence number for its challenges if it has none.
-    private mutating func numbered(_ peer: PeerID) -> Suspicion? {
-        guard var suspicion = links[peer]?.suspicion else { return nil }
+    /// Returns a ping that tells the member about its suspicion. The first challenge assigns the suspicion's sequence number.
+    private mutating func makeChallenge(for peer: PeerID) -> GossipMessage? {
+        guard var accused = members[peer], var suspicion = links[peer]?.suspicion else { return nil }
         if suspicion.sequence == 0 {
             sequence &+= 1
             suspicion.sequence = sequence
             links.change(peer) { $0.suspicion = suspicion }
         }
-        return suspicion
-    }
-
-    private func accusation(of member: Member, _ suspicion: Suspicion) -> MemberUpdate {
-        var accused = member
         accused.status = .suspect
         if let report = suspicion.deathReport { accused = report }
         if case .verifying(let report?) = suspicion.phase { accused = report }
-        return MemberUpdate(accused, accuser: me.id.originTag, withRecord: false)
+        let update = MemberUpdate(accused, accuser: me.id.originTag, withRecord: false)
+        return .ping(sequence: suspicion.sequence, placement: digest, updates: [update])
     }
 
     /// Sends a challenge as the first message on a new connection to a suspect.
     mutating func challengeOnNewConnection(_ peer: PeerID, on connection: ConnectionID) {
-        guard let member = members[peer], let suspicion = numbered(peer) else { return }
-        let updates = [accusation(of: member, suspicion)]
-        send(.ping(sequence: suspicion.sequence, placement: digest, updates: updates), to: peer, on: connection)
+        if let ping = makeChallenge(for: peer) { send(ping, to: peer, on: connection) }
     }
 
     /// Challenges a member that another peer reports as dead, but that recently sent a frame to this peer.

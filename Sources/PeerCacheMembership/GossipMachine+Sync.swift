@@ -84,10 +84,10 @@ extension GossipMachine {
     /// Sends summaries of the ranges that differ. Adjacent ranges share a message, up to `summaryEntriesMax` entries.
     mutating func sendSummaries(_ differing: [Bool], _ cutoff: UInt64, to peer: PeerID, on connection: ConnectionID) {
         var from: PeerID?, entries: [TableSummary.Entry] = []
-        var messages: [TableSummary] = []
+        var summaries: [TableSummary] = []
         func finish(through: PeerID) {
             if let start = from {
-                messages.append(TableSummary(from: start, through: through, entries: entries, isComplete: true, cutoff: cutoff))
+                summaries.append(TableSummary(from: start, through: through, entries: entries, isComplete: true, cutoff: cutoff))
             }
             (from, entries) = (nil, [])
         }
@@ -110,7 +110,7 @@ extension GossipMachine {
             entries += rangeEntries
         }
         finish(through: PeerID(high: .max, low: .max))
-        for message in messages { send(.summary(message), to: peer, on: connection) }
+        for summary in summaries { send(.summary(summary), to: peer, on: connection) }
     }
 
     private static func entry(_ member: Member) -> TableSummary.Entry {
@@ -198,9 +198,7 @@ extension GossipMachine {
     }
 
     mutating func mergeSyncBatch(_ remote: [Member], from peer: PeerID, on connection: ConnectionID) {
-        guard remote.count <= configuration.membersMax else {
-            return trace(.messageTooLarge(from: peer, members: remote.count))
-        }
+        guard remote.count <= configuration.membersMax else { return trace(.messageTooLarge(from: peer, members: remote.count)) }
         for member in remote { merge(member, .table(peer)) }
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
         let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.

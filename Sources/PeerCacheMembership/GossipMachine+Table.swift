@@ -41,9 +41,8 @@ extension GossipMachine {
     /// Ends the suspicion if the member has departed or has announced a higher incarnation.
     private mutating func settleSuspicion(of member: Member) {
         let id = member.record.id
-        guard let suspicion = links[id]?.suspicion, !member.status.isPresent || member.record.incarnation > suspicion.incarnation else {
-            return
-        }
+        guard let suspicion = links[id]?.suspicion else { return }
+        if member.status.isPresent, member.record.incarnation <= suspicion.incarnation { return }
         links.change(id) { $0.suspicion = nil }
         if member.status.isPresent, suspicion.isOfReplacement { noteConflict(of: member.record, with: suspicion.successor) }
     }

@@ -40,7 +40,7 @@ extension GossipMachine {
         case .push(let peer, let generation): sendPeriodicChallenge(peer, generation)
         case .challenge(let peer, let generation): verify(peer, generation)
         case .dial(let peer): dialIsDue(peer)
-        case .dialOverdue(let id): dialIsOverdue(id)
+        case .dialOverdue(let id): dialFailed(id, .timedOut)  // An unreported dial must not count against `dialsMax` forever.
         case .relayNack(let sequence): sendNack(sequence)
         case .relayExpiry(let sequence): relays[sequence] = nil
         case .crashVoteDial(let peer, let generation): dialForCrashVote(peer, generation)

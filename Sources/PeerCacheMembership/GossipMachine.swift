@@ -157,18 +157,16 @@ package struct GossipMachine: Sendable {
     package mutating func handle(_ input: Input, now: Instant, into effects: inout [Effect]) {
         swap(&self.effects, &effects)
         defer { swap(&self.effects, &effects) }
-        if stage == .stopped { return refuseAfterStop(input) }
+        if stage == .stopped {
+            // Close any connection that completes its handshake after the machine has stopped.
+            if case .connection(let id, .established) = input { self.effects.append(.close(id, .leaving)) }
+            return
+        }
         beginInput(at: now)
         switch input {
         case .message(let message, let peer, let connection): receive(message, from: peer, on: connection)
         case .connection(let id, .established(let record)): established(id, record)
-        case .connection(let id, let outcome):
-            if let dial = dials[id] {
-                endDial(id, dial)
-                failed(dial, outcome)
-            } else {
-                ended(id, outcome)
-            }
+        case .connection(let id, let outcome): if dials.contains(id) { dialFailed(id, outcome) } else { ended(id, outcome) }
         case .observer(let observer, let message, let connection): answer(message, of: observer, on: connection)
         case .clockSkew(let address): handleForeignAddress(at: address, .clock)
         case .discovered(let addresses, let failed): discovered(addresses, failed: failed)
@@ -201,9 +199,7 @@ package struct GossipMachine: Sendable {
     }
 
     /// Returns the current member table. O(1), because the storage is shared.
-    package func snapshot() -> MembershipView {
-        MembershipView(me: me.id, members: members.values, version: version, digest: digest)
-    }
+    package func snapshot() -> MembershipView { MembershipView(me: me.id, members: members.values, version: version, digest: digest) }
 
     /// Whether no updates, syncs, suspicions or crash votes are pending. Used by tests.
     package var isQuiescent: Bool {

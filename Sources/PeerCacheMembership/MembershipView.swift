@@ -20,9 +20,7 @@ package struct MembershipView: Hashable, Sendable {
     }
 
     /// The records that the placement is built from, in ID order: `alive` and `suspect` members with a weight above 0. O(members).
-    package var placed: [MemberRecord] {
-        members.compactMap { $0.status.isPlaced && $0.record.weight > 0 ? $0.record : nil }
-    }
+    package var placed: [MemberRecord] { members.compactMap { $0.status.isPlaced && $0.record.weight > 0 ? $0.record : nil } }
 
     /// Looks up a member by binary search. O(log members).
     package func member(_ id: PeerID) -> Member? {

@@ -89,7 +89,7 @@ package struct ClusterTime: Sendable {
 
     /// Compares this time with the one in another peer's hello.
     /// - Parameters:
-    ///   - theirWeight: The other peer's ``weight(members:at:)``.
+    ///   - remoteWeight: The other peer's ``weight(members:at:)``.
     ///   - members: The member count, as for ``weight(members:at:)``.
     ///   - delay: The longest time that the hello may have been in transit, in milliseconds.
     ///   - wall: Returns this machine's wall-clock time, in milliseconds since 1970.

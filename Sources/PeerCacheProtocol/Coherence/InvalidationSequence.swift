@@ -6,19 +6,15 @@ package struct InvalidationSequence: Sendable {
     package init() {}
 
     /// Records an invalidation. Returns `false` if an earlier one is missing.
-    package mutating func recordInvalidation(_ number: UInt64) -> Bool { advance(to: number, isInvalidation: true) }
+    package mutating func recordInvalidation(_ number: UInt64) -> Bool { advance(to: number) <= 1 }
 
     /// Records a response that the owner sent after the invalidation `number`. Returns `false` if an invalidation is missing.
-    package mutating func recordResponse(_ number: UInt64) -> Bool { advance(to: number, isInvalidation: false) }
+    package mutating func recordResponse(_ number: UInt64) -> Bool { advance(to: number) == 0 }
 
-    private mutating func advance(to number: UInt64, isInvalidation: Bool) -> Bool {
-        guard let last else {
-            self.last = number
-            return true
-        }
-        // The message was delayed, because it used another connection or was handled by a slower thread.
-        guard number > last else { return true }
-        self.last = number
-        return isInvalidation && number == last + 1
+    /// Returns how far `last` moved. A lower number is not a gap, because its message used another connection or a slower thread.
+    private mutating func advance(to number: UInt64) -> UInt64 {
+        let previous = last ?? number, highest = max(previous, number)
+        last = highest
+        return highest - previous
     }
 }

@@ -289,9 +289,8 @@ package struct LoadBackoff: Sendable {
     package func isPaused(_ key: UInt64, at now: Instant) -> Bool { (recent[key] ?? previous[key]).map { now < $0.end } ?? false }
 
     package mutating func failed(_ key: UInt64, at now: Instant) {
-        let last = recent[key] ?? previous[key]
         guard recent.count < Self.countMax || recent[key] != nil else { return }
-        let length = last.map { min($0.length * 2, Self.longest) } ?? Self.first
+        let length = (recent[key] ?? previous[key]).map { min($0.length * 2, Self.longest) } ?? Self.first
         recent[key] = Pause(end: now + length, length: length)
     }
 

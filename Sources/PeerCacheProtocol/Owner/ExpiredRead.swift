@@ -11,15 +11,12 @@ package enum ExpiredRead: Hashable, Sendable {
     ///   - progress: The state of the key's load. If none is running, one is about to start.
     ///   - softTimeout: How long reads wait for the loader. It counts from the load's start, so later reads skip a load known to be slow.
     package init(_ progress: LoadCoalescer.Progress, softTimeout: Duration?) {
-        let time: Duration
-        switch progress {
-        case .paused:
+        let elapsed: Duration = if case .running(let duration) = progress { duration } else { .zero }
+        if progress == .paused {
             self = .serveStale
-            return
-        case .none: time = .zero
-        case .running(let running): time = running
+        } else {
+            self = softTimeout.map { $0 > elapsed ? .wait($0 - elapsed) : .serveStale } ?? .wait(nil)
         }
-        self = softTimeout.map { $0 > time ? .wait($0 - time) : .serveStale } ?? .wait(nil)
     }
 }
 

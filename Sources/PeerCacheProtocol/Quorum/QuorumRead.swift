@@ -107,7 +107,7 @@ package struct QuorumRead: Sendable {
     }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func queryRemainingVoters() -> [Int] { take(voters.count) }
+    package mutating func queryRemainingVoters() -> [Int] { voters.replaceFirst(.max, .idle, with: .queried) }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
@@ -156,17 +156,20 @@ package struct QuorumRead: Sendable {
     private mutating func queryMore(_ count: Int, otherwise: Step) -> Step {
         let waiting = voters.count { $0 == .queried }
         if waiting >= count { return .wait }
-        let more = take(count - waiting)
+        let more = voters.replaceFirst(count - waiting, .idle, with: .queried)
         if more.isEmpty { return waiting > 0 ? .wait : otherwise }
         return .query(more)
     }
+}
 
-    private mutating func take(_ count: Int) -> [Int] {
-        var taken: [Int] = []
-        for position in voters.indices where taken.count < count && voters[position] == .idle {
-            voters[position] = .queried
-            taken.append(position)
+extension Array where Element: Equatable {
+    /// Replaces up to `limit` occurrences of `old`, and returns their positions.
+    mutating func replaceFirst(_ limit: Int, _ old: Element, with new: Element) -> [Int] {
+        var positions: [Int] = []
+        for position in indices where positions.count < limit && self[position] == old {
+            self[position] = new
+            positions.append(position)
         }
-        return taken
+        return positions
     }
 }

@@ -65,7 +65,7 @@ package struct QuorumWrite: Sendable {
     private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func queryRemainingVoters() -> [Int] { stamp == nil ? take(voters.count) : [] }
+    package mutating func queryRemainingVoters() -> [Int] { stamp == nil ? voters.replaceFirst(.max, .idle, with: .queried) : [] }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
@@ -84,17 +84,8 @@ package struct QuorumWrite: Sendable {
         if responseCount >= scheme.readFrom { return .mint(above: highest) }
         let waiting = voters.count { $0 == .queried }
         if responseCount + waiting >= scheme.readFrom { return .wait }
-        let more = take(scheme.readFrom - responseCount - waiting)
+        let more = voters.replaceFirst(scheme.readFrom - responseCount - waiting, .idle, with: .queried)
         if more.isEmpty { return waiting > 0 ? .wait : .noQuorum }
         return .query(more)
-    }
-
-    private mutating func take(_ count: Int) -> [Int] {
-        var taken: [Int] = []
-        for position in voters.indices where taken.count < count && voters[position] == .idle {
-            voters[position] = .queried
-            taken.append(position)
-        }
-        return taken
     }
 }

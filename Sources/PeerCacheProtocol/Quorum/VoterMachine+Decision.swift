@@ -95,6 +95,7 @@ extension VoterMachine {
             }
         }
         let mayKeep = scheme.sealQuorum(of: voters(slot).count)
+        func needsFetch(_ peer: PeerID) -> Bool { peer != me && responses[peer]?.empty.contains(slot) != true }
         var (from, isAll, isOpen) = ([PeerID](), true, false)
         for (list, summary) in zip(open, summaries) {
             let quorum = quorum(list)
@@ -106,19 +107,15 @@ extension VoterMachine {
             for peers in settled.isEmpty ? [summary.left] : Array(settled) {
                 // This peer belongs to the seal quorum, so it needs no other peer's data. The shortcut is unsafe if the new list has a
                 // smaller seal quorum, because a successor might then consult too few of the new list's voters.
-                if peers.contains(me), scheme.sealQuorum(of: list.voters.count) <= mayKeep {
+                if peers.contains(me), quorum <= mayKeep {
                     isAll = false
                     continue
                 }
-                for peer in peers.prefix(quorum) where peer != me && !from.contains(peer) && responses[peer]?.empty.contains(slot) != true {
-                    from.append(peer)
-                }
+                for peer in peers.prefix(quorum) where needsFetch(peer) && !from.contains(peer) { from.append(peer) }
             }
         }
         if byEarlierVotes {
-            for peer in witnesses where peer != me && !from.contains(peer) && responses[peer]?.empty.contains(slot) != true {
-                from.append(peer)
-            }
+            for peer in witnesses where needsFetch(peer) && !from.contains(peer) { from.append(peer) }
             isOpen = isOpen || !witnesses.isEmpty
         }
         return isOpen ? .fetch(from, isAll: isAll) : .noEarlierVotes

@@ -93,9 +93,7 @@ extension VoterMachine {
         for open in response.lists where open.list.adoptedAt > 0 {
             peerState.note(open)
             guard let latest = open.list.votedAt.max() else { continue }
-            for slot in open.slots where slots.contains(slot) {
-                latestVotes[slot.index] = max(latestVotes[slot.index], latest)
-            }
+            for slot in open.slots where slots.contains(slot) { latestVotes[slot.index] = max(latestVotes[slot.index], latest) }
         }
         responses[peer] = peerState
         minSince = responses.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
@@ -122,21 +120,15 @@ extension VoterMachine {
         guard assignedSlots.contains(slot), !voting.contains(slot), sourcesLeft[slot.index] == 0 else { return }
         let all = voters(slot)
         guard hasWaitedForVoters || all.allSatisfy({ $0 == me || responses[$0]?.sealed.contains(slot) == true || !present.contains($0) })
-        else {
-            return
-        }
+        else { return }
         fetchesAll.insert(slot)
         let voters = all.filter { responses[$0]?.voting.contains(slot) == true }
+        bootstrappedSlots.remove(slot)
         if voters.count >= scheme.readFrom {
             let chosen = Array(voters.prefix(scheme.readFrom))
-            if chosen.allSatisfy({ responses[$0]?.bootstrappedSlots.contains(slot) == true }) {
-                bootstrappedSlots.insert(slot)
-            } else {
-                bootstrappedSlots.remove(slot)
-            }
+            if chosen.allSatisfy({ responses[$0]?.bootstrappedSlots.contains(slot) == true }) { bootstrappedSlots.insert(slot) }
             return fetch(slot, from: chosen)
         }
-        bootstrappedSlots.remove(slot)
         guard mayHaveQuorum(slot) else { return }
         propagateVoteTimes(slot)
         switch decide(slot) {

@@ -23,13 +23,9 @@ package struct BucketSet: Hashable, Sendable {
 
     package static let all = BucketSet((0..<BucketIndex.count).compactMap { BucketIndex(index: $0) })
 
-    package var bytes: [UInt8] {
-        slots.flatMap { $0.isEmpty ? [UInt8](repeating: 0, count: SlotSet.byteCount) : $0.bytes }
-    }
+    package var bytes: [UInt8] { slots.flatMap { $0.isEmpty ? [UInt8](repeating: 0, count: SlotSet.byteCount) : $0.bytes } }
 
     package var isEmpty: Bool { slots.allSatisfy(\.isEmpty) }
-
-    package var count: Int { slots.reduce(0) { $0 + $1.count } }
 
     package func contains(_ bucket: BucketIndex) -> Bool { slots[bucket.index % BucketIndex.perSlot].contains(Slot(containing: bucket)) }
 

@@ -22,9 +22,7 @@ package struct RecentReplicatedWrites: Sendable {
     package mutating func moved(_ slot: Slot, from owner: PeerID) { latest.moved.insert(slot, for: owner) }
 
     /// Whether the slot recently had another owner, which may have written to it just before the move.
-    package func hasMoved(_ slot: Slot) -> Bool {
-        [latest.moved, before.moved].contains { $0.values.contains { $0.contains(slot) } }
-    }
+    package func hasMoved(_ slot: Slot) -> Bool { [latest.moved, before.moved].contains { $0.values.contains { $0.contains(slot) } } }
 
     /// Returns the buckets that departed owners may have written, including those in slots that moved before the departure was noticed.
     /// Each owner's buckets are returned only once.

@@ -78,10 +78,8 @@ extension ReplicaMachine {
     }
 
     mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isSecond: Bool, _ response: Response) {
-        guard case .differ(let found) = response else {
-            // The call failed, so retry it later.
-            return check(buckets, at: peer)
-        }
+        // If the call failed, retry it later.
+        guard case .differ(let found) = response else { return check(buckets, at: peer) }
         let requested = Set(buckets)  // Used only for lookups.
         for bucket in found where requested.contains(bucket) {
             guard suspects.count < configuration.suspectsMax else {

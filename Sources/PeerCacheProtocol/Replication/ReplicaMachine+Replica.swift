@@ -79,9 +79,7 @@ extension ReplicaMachine {
     }
 
     /// Once the owner serves the slot, discards the entries that this peer no longer replicates and copies those that it lacks.
-    private mutating func follow(
-        _ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
-    ) {
+    private mutating func follow(_ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         let rank = states[slot].rank
         guard var own = states[slot].copy, rank < maxCopies else {
             (states[slot].copy, states[slot].needsTransfer) = (nil, false)

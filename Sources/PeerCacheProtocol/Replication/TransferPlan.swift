@@ -15,9 +15,7 @@ package enum BatchMode: Hashable, Sendable {
     case mergeRemovals
 
     /// The sender of the batch may leave out entries that are older than this clock reading.
-    package var oldestNeeded: UInt64 {
-        if case .merge(let since) = self { since } else { 0 }
-    }
+    package var oldestNeeded: UInt64 { if case .merge(let since) = self { since } else { 0 } }
 
     package var isDiverged: Bool {
         switch self {
@@ -109,9 +107,7 @@ extension TransferPlan {
                 if let since = divergence(of: copy) { steps.append(Step(peer, .mergeDiverged(since: since))) }
             }
         }
-        for (peer, copy) in rest where copy.isStale && copy.origin > established {
-            steps.append(Step(peer, .mergeRemovals))
-        }
+        for (peer, copy) in rest where copy.isStale && copy.origin > established { steps.append(Step(peer, .mergeRemovals)) }
 
         // The replicas stay in sync if this peer continues with exactly the last owner's content.
         guard let base, isOrderly, steps.count == stepsForBase, established == origin else { return }

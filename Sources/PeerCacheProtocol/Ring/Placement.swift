@@ -68,8 +68,7 @@ package struct Placement: Sendable {
 
     /// Orders members by ID. Duplicates are ordered by their other fields, so that the input order cannot affect the result.
     private static func precedes(_ left: PlacementMember, _ right: PlacementMember) -> Bool {
-        if left.id != right.id { return left.id < right.id }
-        return left.weight != right.weight ? left.weight < right.weight : left.zone < right.zone
+        (left.id, left.weight, left.zone) < (right.id, right.weight, right.zone)
     }
 }
 

@@ -68,12 +68,9 @@ package final class BumpArena {
 
     /// Decodes a message, or returns `nil` on failure. The message's pointers are valid until the next reset.
     /// - Parameter initialize: The message type's `init` function. It provides the descriptor, whose address Swift cannot take directly.
-    func unpack<Message>(
-        _ bytes: UnsafeRawBufferPointer, _ initialize: (UnsafeMutablePointer<Message>?) -> Void
-    ) -> Message? {
+    func unpack<Message>(_ bytes: UnsafeRawBufferPointer, _ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> Message? {
         let descriptor = withUnsafeBytes(of: empty(initialize)) { $0.load(as: ProtobufCMessage.self).descriptor }
-        let message = protobuf_c_message_unpack(
-            descriptor, allocator, bytes.count, bytes.baseAddress?.assumingMemoryBound(to: UInt8.self))
+        let message = protobuf_c_message_unpack(descriptor, allocator, bytes.count, bytes.baseAddress?.assumingMemoryBound(to: UInt8.self))
         return message.map { UnsafeRawPointer($0).load(as: Message.self) }
     }
 

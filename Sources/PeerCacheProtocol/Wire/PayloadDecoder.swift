@@ -112,12 +112,9 @@ package enum PayloadDecoder {
     }
 
     static func tagRemovals(_ data: ProtobufCBinaryData) throws(WireError) -> [LegacyTagRemoval] {
-        let bytes = UnsafeRawBufferPointer(data)
-        guard bytes.count.isMultiple(of: LegacyTagRemoval.wireBytes), bytes.count / LegacyTagRemoval.wireBytes <= LegacyTagRemoval.countMax
-        else {
-            throw .undecodable
-        }
-        return stride(from: 0, to: bytes.count, by: LegacyTagRemoval.wireBytes).map { start in
+        let bytes = UnsafeRawBufferPointer(data), size = LegacyTagRemoval.wireBytes
+        guard bytes.count.isMultiple(of: size), bytes.count / size <= LegacyTagRemoval.countMax else { throw .undecodable }
+        return stride(from: 0, to: bytes.count, by: size).map { start in
             LegacyTagRemoval(
                 position: UInt16(littleEndian: bytes.loadUnaligned(fromByteOffset: start, as: UInt16.self)),
                 clock: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: start + 2, as: UInt64.self)))
@@ -130,9 +127,7 @@ package enum PayloadDecoder {
     }
 
     /// Converts wire numbers to slots or buckets, and throws if any is out of range.
-    static func all<Element>(
-        _ numbers: UnsafePointer<UInt32>?, _ count: Int, _ element: (Int) -> Element?
-    ) throws(WireError) -> [Element] {
+    static func all<Element>(_ numbers: UnsafePointer<UInt32>?, _ count: Int, _ element: (Int) -> Element?) throws(WireError) -> [Element] {
         let elements = UnsafeBufferPointer(start: numbers, count: count).compactMap { element(Int($0)) }
         guard elements.count == count else { throw .undecodable }
         return elements

@@ -63,9 +63,7 @@ package struct BatchBuilder: ~Copyable {
     package var isFull: Bool { bytes.count >= Self.bytesTarget || entryCount >= Self.entriesTarget }
 
     /// The size of the largest value that the batch still accepts.
-    package var valueBytesMax: Int {
-        bytes.count + entryBytes >= Self.bytesTarget ? 0 : Self.valueBytesMax
-    }
+    package var valueBytesMax: Int { bytes.count + entryBytes >= Self.bytesTarget ? 0 : Self.valueBytesMax }
 
     /// Adds an entry to the current bucket. `name` is called once for each cache.
     /// - Parameter content: The tags followed by the value, or `nil` if the value is too large for the batch.

@@ -118,7 +118,8 @@ package final class WireDecoder {
     }
 
     private static func response(_ message: Peercache__Response) throws(WireError) -> WireResponse {
-        var response = WireResponse(id: message.id, status: status(message.status))
+        // An unknown status comes from a newer version.
+        var response = WireResponse(id: message.id, status: ResponseStatus(rawValue: message.status) ?? .unsupported)
         response.value = UnsafeRawBufferPointer(message.value)
         response.ttlMilliseconds = ttl(message.ttl_ms)
         response.stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
@@ -137,8 +138,7 @@ package final class WireDecoder {
 
     private static func invalidation(_ message: Peercache__Invalidation) -> WireInvalidation {
         let stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
-        return WireInvalidation(
-            message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp), number: message.number)
+        return WireInvalidation(message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp), number: message.number)
     }
 
     static func key(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
@@ -156,9 +156,6 @@ package final class WireDecoder {
         guard data.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
         return UnsafeRawBufferPointer(data)
     }
-
-    /// Maps an unknown status from a newer version to `unsupported`.
-    private static func status(_ raw: UInt32) -> ResponseStatus { ResponseStatus(rawValue: raw) ?? .unsupported }
 
     static func ttl(_ encoded: UInt64) -> UInt64? { encoded == 0 ? nil : encoded - 1 }
 

@@ -115,9 +115,7 @@ extension WireDecoder {
         return stride(from: words.startIndex, to: words.endIndex, by: 2).map { PeerID(high: words[$0], low: words[$0 + 1]) }
     }
 
-    private static func summary(
-        _ message: Peercache__Gossip, _ words: UnsafeBufferPointer<UInt64>
-    ) throws(WireError) -> TableSummary {
+    private static func summary(_ message: Peercache__Gossip, _ words: UnsafeBufferPointer<UInt64>) throws(WireError) -> TableSummary {
         guard words.count >= 2, words.count - 2 == 2 * message.n_states else { throw .badMember }
         let ids = try ids(words.dropFirst(2)), states = UnsafeBufferPointer(start: message.states, count: message.n_states)
         var entries: [TableSummary.Entry] = []
@@ -129,7 +127,6 @@ extension WireDecoder {
             entries.append(TableSummary.Entry(id: id, incarnation: incarnation, status: status))
         }
         let from = PeerID(high: message.id_high, low: message.id_low), through = PeerID(high: words[0], low: words[1])
-        return TableSummary(
-            from: from, through: through, entries: entries, isComplete: message.wants_reply != 0, cutoff: message.cutoff)
+        return TableSummary(from: from, through: through, entries: entries, isComplete: message.wants_reply != 0, cutoff: message.cutoff)
     }
 }

@@ -80,9 +80,7 @@ extension PayloadDecoder {
         return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
             guard raw.n_voters % 2 == 0, (2...2 * Placement.ranksMax).contains(raw.n_voters), raw.n_slots <= Slot.count,
                 max(raw.n_voted, raw.n_voted_at, raw.n_closers) <= VoterList.placementsMax
-            else {
-                throw .tooManyItems
-            }
+            else { throw .tooManyItems }
             let voters = stride(from: 0, to: raw.n_voters, by: 2).map { PeerID(high: raw.voters[$0], low: raw.voters[$0 + 1]) }
             let voted = Array(UnsafeBufferPointer(start: raw.voted, count: raw.n_voted))
             // A duplicate would be counted twice toward a quorum.

@@ -283,17 +283,9 @@ package struct WireResponse {
     package var message = UnsafeRawBufferPointer(start: nil, count: 0)
     package var placement: UInt64 = 0
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
+    /// For `look`, it is the caller's update lock token instead, because peers of commit a5176cb expect the token here. For `outdate`, it
+    /// is 1 if the key may have been written in the receiver's region too.
     package var near: UInt64 = 0
-    /// For `look`, the caller's update lock token, if it has one. It shares the `near` field, where peers of commit a5176cb expect it.
-    package var updateLock: UInt64 {
-        get { near }
-        set { near = newValue }
-    }
-    /// For `outdate`, whether the key may have been written in the receiver's region too. It shares the `near` field.
-    package var mayHaveCompetingWrite: Bool {
-        get { near != 0 }
-        set { near = newValue ? 1 : 0 }
-    }
     /// For the status `load`, the caller's lease to load the key.
     package var lease: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.

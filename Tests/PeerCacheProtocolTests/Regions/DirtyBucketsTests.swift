@@ -8,14 +8,14 @@ import PeerCacheTestTraits
 
     @Test func bucketSetRoundTripsAndSupportsSetOperations() throws {
         var set = buckets(0, 7, 8, 4_711, BucketIndex.count - 1)
-        #expect(set.buckets.map(\.index).sorted() == [0, 7, 8, 4_711, BucketIndex.count - 1] && set.count == 5)
+        #expect(set.buckets.map(\.index).sorted() == [0, 7, 8, 4_711, BucketIndex.count - 1] && set.buckets.count == 5)
         let bytes = set.bytes
         #expect(bytes.count == BucketSet.byteCount)
         #expect(bytes.withUnsafeBytes { BucketSet($0) } == set)
         #expect(bytes.dropLast().withUnsafeBytes { BucketSet($0) } == nil)
         #expect(set.intersection(SlotSet([Slot(index: 0)].compactMap(\.self))) == buckets(0, 7))
         set.formUnion(buckets(1, 7))
-        #expect(set.count == 6 && BucketSet.all.count == BucketIndex.count && BucketSet().isEmpty)
+        #expect(set.buckets.count == 6 && BucketSet.all.buckets.count == BucketIndex.count && BucketSet().isEmpty)
     }
 
     /// If an invalidation reaches the other region late, that region's database may have received the write late too. A reload could then
