@@ -40,19 +40,19 @@ struct BroadcastQueue: Sendable {
     /// returned update's send count, and dequeues an update once its count reaches `sendsMax`. O(returned updates · queue length).
     mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberUpdate] {
         guard !items.isEmpty else { return [] }
-        var chosen: [Rank] = [], updates: [MemberUpdate] = [], left = bytes, skipped = 0
+        var chosen: [Rank] = [], updates: [MemberUpdate] = [], remainingBytes = bytes, skipped = 0
         for rank in order.keys {
             guard let update = items[rank.id]?.update else { continue }
             let size = update.encodedBytesBound
-            if size > left, !updates.isEmpty {
+            if size > remainingBytes, !updates.isEmpty {
                 skipped += 1
                 if skipped > 8 { break }
                 continue
             }
-            left -= size
+            remainingBytes -= size
             chosen.append(rank)
             updates.append(update)
-            if left <= 0 || updates.count >= countMax { break }
+            if remainingBytes <= 0 || updates.count >= countMax { break }
         }
         for rank in chosen { count(rank, receivers, sendsMax) }
         return updates

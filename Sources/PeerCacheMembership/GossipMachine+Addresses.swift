@@ -78,10 +78,10 @@ extension GossipMachine {
     mutating func retryDeadMember() {
         let includesOld = slowRetryAt <= now
         if includesOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
-        var taken: Set<PeerAddress> = []  // Never iterated, so its order cannot affect determinism.
-        for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
+        var usedAddresses: Set<PeerAddress> = []  // Never iterated, so its order cannot affect determinism.
+        for member in members.values where member.status.isPresent { usedAddresses.insert(member.record.address) }
         var dead: [Member] = [], recent: [Member] = []
-        for member in members.values where member.status == .dead && !taken.contains(member.record.address) {
+        for member in members.values where member.status == .dead && !usedAddresses.contains(member.record.address) {
             let diedAt = HybridLogicalClock.milliseconds(of: min(now.hlc, member.since))
             let age = Duration.milliseconds(Int64(clamping: now.clusterMilliseconds - diedAt))
             if age >= configuration.retryFastFor, !includesOld { continue }

@@ -164,8 +164,8 @@ extension GossipMachine {
             }
         }
         // The other side should close the duplicates that it dialled. Enforce the limit in case it does not.
-        let left = links[peer]?.open ?? []
-        for connection in left.dropLast(Link.openMax) { close(connection.id, of: peer, .replaced) }
+        let remaining = links[peer]?.open ?? []
+        for connection in remaining.dropLast(Link.openMax) { close(connection.id, of: peer, .replaced) }
     }
 
     private func isStuck(_ connection: Link.Open) -> Bool { connection.unansweredPingAt.map { now - $0 >= Self.stuckAfter } ?? false }

@@ -82,12 +82,12 @@ extension GossipMachine {
 
     mutating func recordContactInCrashVotes(_ peer: PeerID) {
         for subject in crashVotes.keys where subject != peer {
-            let counts = crashVotes.change(subject) { current in
+            let isNewContact = crashVotes.change(subject) { current in
                 guard current.received.count < 2, !current.received.contains(peer) else { return false }
                 current.received.append(peer)
                 return true
             }
-            if counts == true { vote(about: subject) }
+            if isNewContact == true { vote(about: subject) }
         }
     }
 
@@ -138,10 +138,10 @@ extension GossipMachine {
     /// Casts this peer's vote if it has enough evidence, and then counts the votes.
     private mutating func vote(about peer: PeerID) {
         guard let current = crashVotes[peer], current.isWatched, let first = current.firstRejection else { return }
-        let span = memberCount <= 2 ? configuration.rejectionSpanOfTwo : configuration.rejectionSpan
-        let others = max(0, min(2, memberCount - 2))
-        guard current.rejections >= configuration.rejectionsMin, now - first >= span, current.received.count >= others, healthScore <= 1,
-            now >= votingResumesAt
+        let requiredSpan = memberCount <= 2 ? configuration.rejectionSpanOfTwo : configuration.rejectionSpan
+        let requiredContacts = max(0, min(2, memberCount - 2))
+        guard current.rejections >= configuration.rejectionsMin, now - first >= requiredSpan, current.received.count >= requiredContacts,
+            healthScore <= 1, now >= votingResumesAt
         else { return }
         if let last = current.votes[me.id], now - last < Self.voteAgainAfter { return }
         crashVotes.change(peer) { $0.votes[me.id] = now }

@@ -14,12 +14,12 @@ extension GossipMachine {
     mutating func dial(_ peer: PeerID, in wait: Duration) {
         let cooldownEnd = members[peer].flatMap { clockSkewCooldownEnd(of: $0.record.address) }
         let at = max(now + wait, cooldownEnd ?? now)
-        let isSet = links.change(peer) { link in
+        let isScheduled = links.change(peer) { link in
             if let earlier = link.dialAt, earlier <= at { return false }
             link.dialAt = at
             return true
         }
-        if isSet == true { timers.add(.dial(peer), at: at.nanoseconds) }
+        if isScheduled == true { timers.add(.dial(peer), at: at.nanoseconds) }
     }
 
     /// Dials the member now, unless a dial is already in flight or scheduled.
@@ -141,13 +141,13 @@ extension GossipMachine {
     /// Dials discovered addresses that belong to no known member, by due time and rank, and schedules the next attempt. O(addresses).
     mutating func dialSeeds() {
         guard stage == .joined, !seeds.isEmpty else { return }
-        var room = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)
-        while room > 0, let address = nextSeed(), let seed = seeds[address], seed.dialAt <= now {
-            room -= 1
+        var availableDials = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)
+        while availableDials > 0, let address = nextSeed(), let seed = seeds[address], seed.dialAt <= now {
+            availableDials -= 1
             seeds.change(address) { $0.isDialling = true }
             startDial(to: address, .candidate, expecting: nil, limit: configuration.dialTimeout)
         }
-        if room > 0, let address = nextSeed(), let seed = seeds[address] { scheduleSeedDials(at: seed.dialAt) }
+        if availableDials > 0, let address = nextSeed(), let seed = seeds[address] { scheduleSeedDials(at: seed.dialAt) }
         if let cooldownEnd = ownAddresses.values.filter({ $0 > now }).min() { scheduleSeedDials(at: cooldownEnd) }
     }
 

@@ -63,10 +63,10 @@ extension GossipMachine {
     /// Marks the discovered addresses that belong to a present member or to this peer. O(members + candidates).
     mutating func refreshSeeds() {
         guard !seeds.isEmpty else { return }
-        var taken = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
-        for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
+        var usedAddresses = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
+        for member in members.values where member.status.isPresent { usedAddresses.insert(member.record.address) }
         seeds.updateAll { address, seed in
-            seed.isKnown = taken.contains(address) || seed.answered.flatMap { members[$0]?.status.isPresent } ?? false
+            seed.isKnown = usedAddresses.contains(address) || seed.answered.flatMap { members[$0]?.status.isPresent } ?? false
         }
     }
 

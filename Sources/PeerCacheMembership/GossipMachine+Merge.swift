@@ -145,11 +145,11 @@ extension GossipMachine {
         let accuser: UInt32 = if case .gossip(_, let accuser) = source { accuser } else { 0 }
         if result.status == .suspect, !configuration.isObserver { recordSuspicion(of: id, result.record.incarnation, by: accuser) }
         if case .table = source, !spreadsTables { return }
-        let isNew = local?.record.hlc != result.record.hlc
+        let hasNewRecord = local?.record.hlc != result.record.hlc
         let isFirstHand = if case .firstHand = source { true } else { false }
         let isUrgent = local.map { $0.status != result.status } ?? isFirstHand
-        enqueueUpdate(
-            id, withRecord: isNew || local?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
+        let withRecord = hasNewRecord || local?.status.isPresent != true && result.status.isPresent
+        enqueueUpdate(id, withRecord: withRecord, accuser: accuser, urgently: isUrgent)
     }
 
     /// Whether to gossip entries received in a full sync. `false` just after joining, because the other members already know those entries.

@@ -6,9 +6,9 @@ extension GossipMachine {
 
     /// The probe period, extended for poor local health and for a slow network.
     private var period: Duration {
-        let usual = scaled(configuration.period), wanted = relaysAt, planned = scaled(configuration.relaysAt)
-        if wanted <= planned { return usual }
-        return usual * (wanted.nanosecondsSaturating / 1_000) / max(1, planned.nanosecondsSaturating / 1_000)
+        let scaledPeriod = scaled(configuration.period), actualDelay = relaysAt, configuredDelay = scaled(configuration.relaysAt)
+        if actualDelay <= configuredDelay { return scaledPeriod }
+        return scaledPeriod * (actualDelay.nanosecondsSaturating / 1_000) / max(1, configuredDelay.nanosecondsSaturating / 1_000)
     }
 
     /// The delay before indirect probes start, which is at least three round trips.
@@ -76,9 +76,9 @@ extension GossipMachine {
     private func stepTime(_ step: Int) -> Duration? {
         let pings = configuration.pingsAt.count
         if step < pings { return scaled(configuration.pingsAt[step]) }
-        let later = step - pings
-        if later > 0, later >= configuration.freshDialsMax { return nil }
-        return relaysAt + scaled(configuration.freshDialEvery) * later
+        let dialIndex = step - pings
+        if dialIndex > 0, dialIndex >= configuration.freshDialsMax { return nil }
+        return relaysAt + scaled(configuration.freshDialEvery) * dialIndex
     }
 
     private mutating func ping(_ target: PeerID, _ sequence: UInt64) {

@@ -56,8 +56,8 @@ extension GossipMachine {
         let confirmed = max(0, suspicion.accusers.count - 1)
         var wait = suspicion.longest
         if confirmed > 0, configuration.confirmations > 0 {
-            let shorter = suspicion.longest - suspicion.shortest
-            wait -= shorter * IntegerLogarithm.base2(confirmed + 1) / max(1, IntegerLogarithm.base2(configuration.confirmations + 1))
+            let timeoutRange = suspicion.longest - suspicion.shortest
+            wait -= timeoutRange * IntegerLogarithm.base2(confirmed + 1) / max(1, IntegerLogarithm.base2(configuration.confirmations + 1))
         }
         return suspicion.startedAt + max(wait, suspicion.shortest)
     }
@@ -95,8 +95,8 @@ extension GossipMachine {
         guard let member = members[peer], member.status.isPresent, let suspicion = links[peer]?.suspicion,
             suspicion.generation == generation, case .verifying(let report) = suspicion.phase
         else { return }
-        let done = suspicion.challenges
-        if done >= configuration.finalChallenges {
+        let sentCount = suspicion.challenges
+        if sentCount >= configuration.finalChallenges {
             if now < suspicionsResumeAt { return timers.add(.challenge(peer, generation: generation), at: suspicionsResumeAt.nanoseconds) }
             links.change(peer) { $0.suspicion = nil }
             guard let report else { return declareDead(member, suspicion.successor == nil ? .silent : .replaced) }
@@ -104,9 +104,10 @@ extension GossipMachine {
         }
         links.change(peer) { $0.suspicion?.challenges += 1 }
         challenge(peer)
-        let last = configuration.finalChallengeInterval * max(0, configuration.finalChallenges - 1)
+        let lastChallengeOffset = configuration.finalChallengeInterval * max(0, configuration.finalChallenges - 1)
         let wait =
-            done + 1 < configuration.finalChallenges ? configuration.finalChallengeInterval : configuration.finalChallengeTimeout - last
+            sentCount + 1 < configuration.finalChallenges
+            ? configuration.finalChallengeInterval : configuration.finalChallengeTimeout - lastChallengeOffset
         after(scaled(wait), .challenge(peer, generation: generation))
     }
 

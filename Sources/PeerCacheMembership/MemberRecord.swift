@@ -78,8 +78,8 @@ package struct Member: Hashable, Sendable {
 extension Collection<Member> {
     /// The members, except those whose address now belongs to another live member, as happens after a restart with a new ID. O(members).
     package var withoutSuccessor: [Member] {
-        var taken: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
-        for member in self where member.status == .alive { taken[member.record.address] = member.record.id }
-        return filter { member in taken[member.record.address].map { $0 == member.record.id } ?? true }
+        var liveMemberByAddress: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
+        for member in self where member.status == .alive { liveMemberByAddress[member.record.address] = member.record.id }
+        return filter { member in liveMemberByAddress[member.record.address].map { $0 == member.record.id } ?? true }
     }
 }

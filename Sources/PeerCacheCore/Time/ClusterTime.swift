@@ -96,7 +96,8 @@ package struct ClusterTime: Sendable {
     package mutating func handleHello(
         _ peer: PeerID, _ reading: UInt64, weight remoteWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
     ) -> HandshakeResult {
-        let local = milliseconds(at: now), remote = HybridLogicalClock.milliseconds(of: reading), own = weight(members: members, at: now)
+        let local = milliseconds(at: now), remote = HybridLogicalClock.milliseconds(of: reading)
+        let localWeight = weight(members: members, at: now)
         let isAhead = Self.isApart(remote, above: local), isBehind = Self.isApart(local, above: remote &+ delay)
         guard remote > 0, isAhead || isBehind else {
             _ = merge(reading, at: now)
@@ -106,10 +107,10 @@ package struct ClusterTime: Sendable {
             let wall = wall()
             return !Self.isApart(remote, above: wall) && !Self.isApart(wall, above: remote &+ delay)
         }
-        if own == 0 {
+        if localWeight == 0 {
             // If both peers have just started, the peer that is behind adopts the later time, because moving forwards loses no data.
             if remoteWeight > 0 || isAhead { return adoptTime(to: remote, at: now) }
-        } else if hasPersistentDisagreement(peer, at: now), remoteWeight > own || remoteWeight == own && wallAgrees() {
+        } else if hasPersistentDisagreement(peer, at: now), remoteWeight > localWeight || remoteWeight == localWeight && wallAgrees() {
             return adoptTime(to: remote, at: now)
         }
         // Accept a newly started remote peer that is behind, because it will adopt this peer's time when it reads our hello.

@@ -30,18 +30,18 @@ package struct DurationBuckets: Sendable {
 extension [UInt64] {
     /// Estimates a quantile in nanoseconds from a histogram's counts, interpolating linearly like Prometheus' `histogram_quantile`. The
     /// result is capped at the last bound. Returns `nil` if the histogram is empty.
-    package func quantile(_ share: Double, _ buckets: DurationBuckets) -> Double? {
+    package func quantile(_ fraction: Double, _ buckets: DurationBuckets) -> Double? {
         let total = reduce(0, &+)
         guard total > 0, count == buckets.labels.count else { return nil }
-        let rank = share * Double(total)
-        var below = 0.0
+        let rank = fraction * Double(total)
+        var countBelow = 0.0
         for (index, bound) in buckets.nanoseconds.enumerated() {
-            let inside = Double(self[index])
-            if inside > 0, below + inside >= rank {
+            let countInBucket = Double(self[index])
+            if countInBucket > 0, countBelow + countInBucket >= rank {
                 let lower = index == 0 ? 0 : Double(buckets.nanoseconds[index - 1])
-                return lower + (Double(bound) - lower) * (rank - below) / inside
+                return lower + (Double(bound) - lower) * (rank - countBelow) / countInBucket
             }
-            below += inside
+            countBelow += countInBucket
         }
         return buckets.nanoseconds.last.map(Double.init)
     }

@@ -6,7 +6,7 @@ package struct Jitter: Hashable, Sendable {
     package static let none = Jitter(share: 0)
 
     /// Creates a jitter from a fraction, which is clamped to `0..<1`.
-    package init(_ share: Double) { self.init(share: UInt64(max(0, min(share, 1)) * 65_536)) }
+    package init(_ fraction: Double) { self.init(share: UInt64(max(0, min(fraction, 1)) * 65_536)) }
 
     /// Creates a jitter from a fraction in units of 1/65,536, which is capped at 65,535.
     package init(share: UInt64) { self.share = min(share, 65_535) }

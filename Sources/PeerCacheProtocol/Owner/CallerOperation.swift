@@ -93,10 +93,10 @@ package struct CallerOperation: Sendable {
         case .waited(let wasSignalled):
             if !wasSignalled, let stepAfterTimeout { return stepAfterTimeout }
             return hasTime ? send(owner) : giveUp
-        case .refused(let isAgreed):
+        case .refused(let hasSamePlacement):
             guard hasTime else { return giveUp }
             // The first retries are quick, because a takeover usually fetches the slot within one round trip.
-            let backoff = min(max((now - startedAt) / 4, (isAgreed ? 2 : 20) * Self.millisecond), 50 * Self.millisecond)
+            let backoff = min(max((now - startedAt) / 4, (hasSamePlacement ? 2 : 20) * Self.millisecond), 50 * Self.millisecond)
             return wait(for: nil, backoff, now)
         case .conflict: return hasTime ? send(owner) : giveUp
         case .tooLate:
@@ -114,8 +114,8 @@ package struct CallerOperation: Sendable {
             if mayHaveWritten { unansweredWrites += 1 }
             guard hasTime, unansweredWrites < (kind == .update ? 1 : Self.maxUnanswered) else { return .fail }
             return wait(for: failure == .timedOut ? nil : target, .max, now, otherwise: .fail)
-        case .missedAtReplicas(let isReached):
-            guard isReached, !hasWaited, hasTime else { return .load }
+        case .missedAtReplicas(let wasOwnerConnected):
+            guard wasOwnerConnected, !hasWaited, hasTime else { return .load }
             hasWaited = true
             // Wait for an owner. Either it has just joined and will connect soon, or it has just crashed and will be replaced soon.
             let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)

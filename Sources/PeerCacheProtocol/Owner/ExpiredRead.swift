@@ -26,18 +26,18 @@ package struct RefreshPoint: Hashable, Sendable {
     private let fraction: UInt64
     private static let whole: UInt64 = 1 << 16
 
-    /// - Parameter share: The fraction of the time to live. It is clamped to `0...1`.
-    package init(_ share: Double) { self.fraction = UInt64(max(0, min(share, 1)) * Double(Self.whole)) }
+    /// - Parameter fraction: The fraction of the time to live. It is clamped to `0...1`.
+    package init(_ fraction: Double) { self.fraction = UInt64(max(0, min(fraction, 1)) * Double(Self.whole)) }
 
-    /// Whether a value is due for a refresh. The key and stamp select a delay of up to `(1 - share) * ttl / 2`, where `share` is the
-    /// configured fraction of the time to live, so that values which were loaded together are not refreshed together.
+    /// Whether a value is due for a refresh. The key and stamp select a delay of up to `(1 - fraction) * ttl / 2`, so that
+    /// values which were loaded together are not refreshed together.
     /// - Parameter leftMilliseconds: The remaining time to live, or `nil` if the value does not expire.
     package func isReached(hash: UInt64, stamp: Stamp, leftMilliseconds: UInt64?, nowMilliseconds: UInt64) -> Bool {
         guard let left = leftMilliseconds, left > 0 else { return false }
         let age = nowMilliseconds > stamp.milliseconds ? nowMilliseconds - stamp.milliseconds : 0
         let lifetime = Double(age) + Double(left)
         var random = SplitMix64(seed: hash ^ stamp.clock)
-        let later = (Self.whole - min(fraction, Self.whole)) / 2 * (random.next() >> 48) / Self.whole
-        return Double(age) * Double(Self.whole) >= lifetime * Double(fraction + later)
+        let jitter = (Self.whole - min(fraction, Self.whole)) / 2 * (random.next() >> 48) / Self.whole
+        return Double(age) * Double(Self.whole) >= lifetime * Double(fraction + jitter)
     }
 }

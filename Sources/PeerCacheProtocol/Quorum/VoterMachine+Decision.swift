@@ -94,31 +94,31 @@ extension VoterMachine {
                 (latest, witnesses) = (at, timed.prefix(quorum(list)).map(\.peer))
             }
         }
-        let mayKeep = scheme.sealQuorum(of: voters(slot).count)
+        let currentQuorum = scheme.sealQuorum(of: voters(slot).count)
         func needsFetch(_ peer: PeerID) -> Bool { peer != me && responses[peer]?.empty.contains(slot) != true }
-        var (from, isAll, isOpen) = ([PeerID](), true, false)
+        var (fetchFrom, isFullMerge, hasOpenList) = ([PeerID](), true, false)
         for (list, summary) in zip(open, summaries) {
             let quorum = quorum(list)
             if summary.idle >= quorum || (list.since != 0 && list.since < latest) { continue }
             if !list.closers.isEmpty, list.closers.allSatisfy({ closed.contains($0) }) { continue }
             guard summary.left.count + summary.discarded >= quorum else { return .wait }
-            isOpen = true
-            let settled = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
-            for peers in settled.isEmpty ? [summary.left] : Array(settled) {
+            hasOpenList = true
+            let votedQuorums = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
+            for peers in votedQuorums.isEmpty ? [summary.left] : Array(votedQuorums) {
                 // This peer belongs to the seal quorum, so it needs no other peer's data. The shortcut is unsafe if the new list has a
                 // smaller seal quorum, because a successor might then consult too few of the new list's voters.
-                if peers.contains(me), quorum <= mayKeep {
-                    isAll = false
+                if peers.contains(me), quorum <= currentQuorum {
+                    isFullMerge = false
                     continue
                 }
-                for peer in peers.prefix(quorum) where needsFetch(peer) && !from.contains(peer) { from.append(peer) }
+                for peer in peers.prefix(quorum) where needsFetch(peer) && !fetchFrom.contains(peer) { fetchFrom.append(peer) }
             }
         }
         if byEarlierVotes {
-            for peer in witnesses where needsFetch(peer) && !from.contains(peer) { from.append(peer) }
-            isOpen = isOpen || !witnesses.isEmpty
+            for peer in witnesses where needsFetch(peer) && !fetchFrom.contains(peer) { fetchFrom.append(peer) }
+            hasOpenList = hasOpenList || !witnesses.isEmpty
         }
-        return isOpen ? .fetch(from, isAll: isAll) : .noEarlierVotes
+        return hasOpenList ? .fetch(fetchFrom, isAll: isFullMerge) : .noEarlierVotes
     }
 
     /// Repeats the seal to each peer that does not know the time of the latest vote yet. After a failure, such a peer may be the only

@@ -133,8 +133,8 @@ extension VoterMachine {
         propagateVoteTimes(slot)
         switch decide(slot) {
         case .wait: return
-        case .fetch(let peers, let isAll):
-            if !isAll { fetchesAll.remove(slot) }
+        case .fetch(let peers, let isFullMerge):
+            if !isFullMerge { fetchesAll.remove(slot) }
             return fetch(slot, from: peers)
         case .noEarlierVotes: break
         }

@@ -34,15 +34,15 @@ package struct DirtyBuckets: Sendable {
     /// ``acknowledge(at:lag:)`` or ``requeue(at:)``.
     package mutating func take(at now: Int64) -> BucketSet? {
         guard inFlight == nil, !pending.isEmpty || now >= nextRepeatAt else { return nil }
-        var both = pending, old = BucketSet()
+        var due = pending, old = BucketSet()
         if now >= nextRepeatAt {
             old = nextRepeat
             (nextRepeat, nextRepeatAt, laterRepeat, laterRepeatAt) = (laterRepeat, laterRepeatAt, BucketSet(), .max)
-            both.formUnion(old)
+            due.formUnion(old)
         }
         inFlight = (pending, pendingSince, old)
         pending = BucketSet()
-        return both
+        return due
     }
 
     /// Records that the region has acknowledged the buckets in flight.

@@ -166,23 +166,23 @@ extension ByteStore {
         var result = TransferBatchResult(bytes: batch.count)
         let slots = Set(request.slots.map(\.index))  // Used only for lookups.
         var caches: [CacheIndex?]?
-        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, names in
-            let known = caches ?? names.map(context.cache)
-            caches = known
+        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
+            let localCaches = caches ?? cacheNames.map(context.cache)
+            caches = localCaches
             let slot = Slot(containing: bucket.index)
             guard slots.contains(slot.index), context.accepts(bucket) else { return result.refused += 1 }
-            let cacheWatermarks = context.watermarks(bucket, known),
+            let cacheWatermarks = context.watermarks(bucket, localCaches),
                 sourceWatermark = { (cache: CacheIndex) in
                     context.isSourceAuthoritative(cache, slot) ? cacheWatermarks[cache] ?? bucket.watermark : .zero
                 }
             var sourceKeys: Set<OwnedKey> = []
             let deferredBefore = result.deferred.count
-            for (entry, id) in context.entries(bucket, known, refused: &result.refused) {
+            for (entry, id) in context.entries(bucket, localCaches, refused: &result.refused) {
                 if isPossiblyStale { sourceKeys.insert(OwnedKey(cache: id.cache, bytes: Array(entry.key))) }
                 merge(entry, id, context, &result)
             }
             if isPossiblyStale { dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark) }
-            let unknown = context.unknown(bucket, known)
+            let unknown = context.unknown(bucket, localCaches)
             if unknown > .zero { raiseWatermark(of: bucket.index, to: unknown) { _ in .zero } }
             if result.deferred.count > deferredBefore {
                 result.watermarks.append(
@@ -225,10 +225,10 @@ extension ByteStore {
         var result = TransferBatchResult(bytes: batch.count)
         var remoteEntries: [OwnedKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
         var bucketWatermark = Stamp.zero
-        _ = try PayloadDecoder.transferBatch(batch) { found, names in
+        _ = try PayloadDecoder.transferBatch(batch) { found, cacheNames in
             guard found.index == bucket else { return result.refused += 1 }
             bucketWatermark = found.watermark
-            for (entry, id) in context.entries(found, names.map(context.cache), refused: &result.refused) {
+            for (entry, id) in context.entries(found, cacheNames.map(context.cache), refused: &result.refused) {
                 remoteEntries[OwnedKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
                 merge(entry, id, context, &result)
             }

@@ -19,16 +19,16 @@ extension ByteStore {
         var result = TransferBatchResult(bytes: batch.count)
         var caches: [CacheIndex?]?, watermarks: [CacheIndex: Stamp] = [:]
         var listed = Set<BucketIndex>()  // Used only for lookups.
-        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, names in
+        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
             if caches == nil { for (name, stamp) in bucket.watermarks { if let cache = context.cache(name) { watermarks[cache] = stamp } } }
-            let known = caches ?? names.map(context.cache)
-            caches = known
+            let localCaches = caches ?? cacheNames.map(context.cache)
+            caches = localCaches
             listed.insert(bucket.index)
             let slot = Slot(containing: bucket.index)
             guard let mode = modes[slot] else { return }
             guard context.accepts(bucket) else { return result.refused += 1 }
-            let entries = context.entries(bucket, known, refused: &result.refused)
-            let cacheWatermarks = context.watermarks(bucket, known)
+            let entries = context.entries(bucket, localCaches, refused: &result.refused)
+            let cacheWatermarks = context.watermarks(bucket, localCaches)
             let watermark = { [watermarks, shared = bucket.watermark] (cache: CacheIndex) -> Stamp in
                 shared > .zero && context.isSourceAuthoritative(cache, slot)
                     ? cacheWatermarks[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
@@ -46,9 +46,9 @@ extension ByteStore {
                 // Raise the watermark over an invalidated entry, because a later step of the takeover may offer that entry again.
                 if isInvalidated { raiseWatermark(for: id, to: entry.stamp) } else { merge(entry, id, context, &result) }
             }
-            let last = TransferBatchResult.PendingWatermark(
+            let pending = TransferBatchResult.PendingWatermark(
                 bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: watermark, tombstones: tombstones)
-            if result.deferred.count > deferredBefore { result.watermarks.append(last) } else { raiseWatermark(last) }
+            if result.deferred.count > deferredBefore { result.watermarks.append(pending) } else { raiseWatermark(pending) }
         }
 
         // A batch omits the buckets that are empty at its sender.

@@ -3,7 +3,7 @@ internal import PeerCacheCore
 /// Applies a new placement to every slot.
 extension ReplicaMachine {
     mutating func move(to next: Placement, present nextPresent: [PeerID], copies nextCopies: [Int], _ effects: inout [Effect]) {
-        let before = placement, copiesBefore = copies, presentBefore = Set(present)  // The set is used only for lookups.
+        let oldPlacement = placement, copiesBefore = copies, presentBefore = Set(present)  // The set is used only for lookups.
         (placement, present, copies) = (next, nextPresent, nextCopies.sorted())
         let joined = present.filter { !presentBefore.contains($0) }, isPresent = Set(present).contains
         newMembers = newMembers.filter(isPresent) + joined
@@ -20,25 +20,26 @@ extension ReplicaMachine {
         let index = next.index(of: me), maxCopiesBefore = copiesBefore.last ?? 0
         var replicated: [Slot] = []
         for slot in Slot.all {
-            let old = states[slot].rank, new = next.rank(of: index, in: slot), oldOwner = before.owner(of: slot)
+            let oldRank = states[slot].rank, newRank = next.rank(of: index, in: slot), oldOwner = oldPlacement.owner(of: slot)
             let hasNewOwner = oldOwner != next.owner(of: slot), hadCopy = states[slot].copy != nil
-            states[slot].rank = new
-            if new < maxCopies, states[slot].copy == nil {
-                states[slot].copy = SlotCopy(origin: origin, rank: new)
+            states[slot].rank = newRank
+            if newRank < maxCopies, states[slot].copy == nil {
+                states[slot].copy = SlotCopy(origin: origin, rank: newRank)
                 effects.append(.store(slot, .adopt))
             }
             // The owner has changed a second time. The owner in between may have accepted writes that this copy lacks.
-            if hasNewOwner, old != 0 { states[slot].copy?.isLastOwner = false }
+            if hasNewOwner, oldRank != 0 { states[slot].copy?.isLastOwner = false }
             if wasOwnerlessTooLong, hadCopy { states[slot].copy?.isStale = true }
-            let gainsCaches = old < maxCopiesBefore ? new < old && hasCaches(between: new, and: old) : new < maxCopies
+            let gainsCaches =
+                oldRank < maxCopiesBefore ? newRank < oldRank && hasCaches(between: newRank, and: oldRank) : newRank < maxCopies
             if gainsCaches || next.isEmpty { states[slot].needsTransfer = true }
 
-            if new == 0 {
-                if let oldOwner, old != 0, !previousOwners.contains(oldOwner), isPresent(oldOwner) { previousOwners.append(oldOwner) }
+            if newRank == 0 {
+                if let oldOwner, oldRank != 0, !previousOwners.contains(oldOwner), isPresent(oldOwner) { previousOwners.append(oldOwner) }
                 if states[slot].phase != .owner { enter(.takingOver, slot, &effects) }
             } else if states[slot].copy == nil {
                 if states[slot].published != .unavailable { enter(.absent, slot, &effects) }
-            } else if states[slot].phase != .replica || hasNewOwner || new != old || new >= maxCopies {
+            } else if states[slot].phase != .replica || hasNewOwner || newRank != oldRank || newRank >= maxCopies {
                 replicated.append(slot)
             }
         }

@@ -26,8 +26,8 @@ extension ReplicaMachine {
     /// - Returns: Whether there is anything to wait for.
     private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
-        let rank = states[slot].rank, surplus = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
-        guard let fewest = surplus.first, let most = surplus.last else { return false }
+        let rank = states[slot].rank, lostCopyCounts = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
+        guard let fewest = lostCopyCounts.first, let most = lostCopyCounts.last else { return false }
         // This copy receives no more writes, so release the single-copy caches. No replica could bring them up to date after a crash.
         if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
         (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)

@@ -57,8 +57,8 @@ struct PlacementBuilder: ~Copyable {
         let total = weights.reduce(0, +)
         var peers: [Peer] = []
         for (index, weight) in weights.enumerated() where weight > 0 {
-            let share = Slot.count * Self.loadPercentMax * weight  // This is at most 1.8 × 10⁹.
-            let slotsMax = (share + 100 * total - 1) / (100 * total)
+            let scaledLimit = Slot.count * Self.loadPercentMax * weight  // This is at most 1.8 × 10⁹.
+            let slotsMax = (scaledLimit + 100 * total - 1) / (100 * total)
             peers.append(Peer(member: UInt16(truncatingIfNeeded: index), weight: weight, zone: 0, slotsMax: slotsMax))
         }
         func zone(_ peer: Int) -> String { members[Int(peers[peer].member)].zone }
@@ -151,13 +151,13 @@ struct PlacementBuilder: ~Copyable {
 
     /// Whether any eligible peer has room. This avoids searching all peers when unequal zones or weights have filled the eligible ones.
     private func hasEligiblePeerWithRoom(_ slot: Int, _ rank: Int) -> Bool {
-        var left = open
+        var eligibleCount = open
         let start = slot * ranks
         for position in start..<start + rank {
             let replica = Int(assignments[position])
-            left -= rank < zoneCount ? openInZone[peers[replica].zone] : (hasRoom(replica) ? 1 : 0)
+            eligibleCount -= rank < zoneCount ? openInZone[peers[replica].zone] : (hasRoom(replica) ? 1 : 0)
         }
-        return left > 0
+        return eligibleCount > 0
     }
 
     /// Returns the eligible peer with the fewest slots at this rank, relative to its weight. The first one wins a tie.

@@ -22,7 +22,7 @@ struct SlotPreferences: ~Copyable {
     /// - Parameter peers: The IDs and weights (1...1,000) of at most 65,536 peers. The lists refer to them by position.
     init(peers: [(id: PeerID, weight: Int)]) {
         let weight = peers.reduce(0) { $0 + $1.weight }
-        let horizon = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
+        let maxDistance = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
         // Each peer makes at most two visits more than its weighted share of `depth` visits per slot. One is due to rounding.
         let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
         let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
@@ -35,7 +35,7 @@ struct SlotPreferences: ~Copyable {
         var count = 0
         for (index, peer) in peers.enumerated() {
             var walk = SlotVisits(id: peer.id, weight: peer.weight)
-            while walk.count < Slot.count, walk.reached < horizon, count < visitsMax {
+            while walk.count < Slot.count, walk.reached < maxDistance, count < visitsMax {
                 let visit = walk.next()
                 unsorted.initializeElement(at: count, to: visit.distance << 16 | UInt64(index))
                 slots.initializeElement(at: count, to: UInt16(truncatingIfNeeded: visit.slot))

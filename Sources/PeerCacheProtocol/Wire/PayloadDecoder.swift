@@ -34,16 +34,17 @@ package enum PayloadDecoder {
     ) throws(WireError) -> (slots: Int, next: Int) {
         try unpack(bytes, peercache__page__init) { message throws(WireError) in
             guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
-            let names = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
+            let cacheNames = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
             try cacheWatermarks(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
-            func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry { try entry(raw, caches: names.count) }
+            func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry { try entry(raw, caches: cacheNames.count) }
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
                 let watermark = Stamp(clock: raw.floor_clock, origin: raw.floor_origin)
                 let entries = try WireDecoder.elements(raw.entries, raw.n_entries).map(decode)
                 let perCache = try WireDecoder.elements(raw.gathered, raw.n_gathered).map(decode).map { ($0.cache, $0.stamp) }
-                body(Bucket(index: index, watermark: watermark, entries: entries, cacheWatermarks: perCache, watermarks: watermarks), names)
+                let bucket = Bucket(index: index, watermark: watermark, entries: entries, cacheWatermarks: perCache, watermarks: watermarks)
+                body(bucket, cacheNames)
             }
             guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }
             return (Int(message.slots), Int(message.next))
@@ -52,14 +53,14 @@ package enum PayloadDecoder {
 
     private static func entry(_ message: Peercache__Entry, caches: Int) throws(WireError) -> WireEntry {
         let key = try WireDecoder.key(message.key)
-        let isHidden = message.tags.len > 0 && message.legacy_tags.len == 0
-        let rawKind = isHidden ? WireEntry.Kind.value.rawValue : message.kind
+        let hasHiddenValue = message.tags.len > 0 && message.legacy_tags.len == 0
+        let rawKind = hasHiddenValue ? WireEntry.Kind.value.rawValue : message.kind
         var tags = ValueTags(UnsafeRawBufferPointer(message.tags))
         if message.tags.len == 0, message.legacy_tags.len > 0 { tags = try LegacyTags.decode(message.legacy_tags) }
         guard message.cache < UInt32(clamping: caches), let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
         return WireEntry(
             cache: Int(message.cache), key: key,
-            value: UnsafeRawBufferPointer(isHidden ? message.hidden_value : message.value), tags: tags,
+            value: UnsafeRawBufferPointer(hasHiddenValue ? message.hidden_value : message.value), tags: tags,
             stamp: Stamp(clock: message.stamp_clock, origin: message.stamp_origin),
             ttlMilliseconds: WireDecoder.ttl(message.ttl_ms), kind: kind)
     }

@@ -4,7 +4,7 @@ internal import PeerCacheCore
 internal import PeerCacheMembership
 
 extension Peercache__Member {
-    /// Encodes a membership claim, storing its strings in the arena. If the claim has no record, the record's fields stay empty.
+    /// Encodes a membership update, storing its strings in the arena. If the update has no record, the record's fields stay empty.
     init(_ update: MemberUpdate, in arena: BumpArena) {
         self = empty(peercache__member__init)
         (id_high, id_low) = (update.id.high, update.id.low)
@@ -48,7 +48,7 @@ extension Member {
         record.started = message.started
     }
 
-    /// Decodes the fields that every claim has, and leaves the rest of the record empty.
+    /// Decodes the fields that every update has, and leaves the rest of the record empty.
     fileprivate init(stateOf message: Peercache__Member) throws(WireError) {
         let id = PeerID(high: message.id_high, low: message.id_low)
         guard id != .none, message.incarnation > 0, let status = UInt8(exactly: message.status).flatMap(MemberStatus.init(rawValue:)) else {
@@ -68,7 +68,7 @@ extension Member {
 }
 
 extension MemberUpdate {
-    /// Decodes a membership claim. It includes a full record only if the host is set.
+    /// Decodes a membership update. It includes a full record only if the host is set.
     init(_ message: Peercache__Member) throws(WireError) {
         let hasRecord = message.host.len > 0
         let member = try hasRecord ? Member(message) : Member(stateOf: message)
