@@ -37,7 +37,7 @@ extension ByteCache {
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
         guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
         // If another peer has just become a replica, the value is still sent to that peer, but this call does not wait for it.
-        switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: effectiveTTL(ttl), isFill: false)), to: key).step {
+        switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: ttl ?? defaultTTL, isFill: false)), to: key).step {
         case .replicate, .superseded: break
         default: return false
         }
@@ -64,7 +64,7 @@ extension ByteCache {
             switch change {
             case .keep: return result
             case .remove: content = .tombstone()
-            case .store(let value, let ttl, let tags): content = .value(value, ttl: effectiveTTL(ttl), isFill: false, tags: tags)
+            case .store(let value, let ttl, let tags): content = .value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags)
             case .replace(let value): content = .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
             }
             if case .value(let value, _, _, _) = content, value.readableBytes > untyped.cluster.valueBytesMax { return nil }

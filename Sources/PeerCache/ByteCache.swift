@@ -120,14 +120,12 @@ package struct ByteCache: Sendable {
 
     // MARK: Writing
 
-    func effectiveTTL(_ ttl: Duration?) -> Duration? { ttl ?? defaultTTL }
-
     /// Stores a value. If `ttl` is nil, the handle's default applies.
     package func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty) async throws {
         try await measured(.set) { untyped in
             let deadline = try await untyped.prepare(key)
             _ = try await Deadline.limit(to: deadline) {
-                try await untyped.set(value, ttl: effectiveTTL(ttl), tags: tags, under: untyped.key(key))
+                try await untyped.set(value, ttl: ttl ?? defaultTTL, tags: tags, under: untyped.key(key))
             }
         }
     }
@@ -141,7 +139,7 @@ package struct ByteCache: Sendable {
                 try await untyped.prepare(key)
                 pairs.append(UntypedCache.Pair(key: untyped.key(key), value: value))
             }
-            try await untyped.writeMany(pairs, ttl: effectiveTTL(ttl), since: start)
+            try await untyped.writeMany(pairs, ttl: ttl ?? defaultTTL, since: start)
         }
     }
 
@@ -153,7 +151,7 @@ package struct ByteCache: Sendable {
                 let start = ClusterClock.monotonicNanoseconds
                 for (key, _) in values { try await untyped.prepare(key) }
                 let pairs = values.map { UntypedCache.Pair(key: untyped.key($0.key), value: $0.value) }
-                return await untyped.writeEach(pairs, ttl: effectiveTTL(ttl), since: start).map { $0.map(PeerCacheError.converting) }
+                return await untyped.writeEach(pairs, ttl: ttl ?? defaultTTL, since: start).map { $0.map(PeerCacheError.converting) }
             }
         } catch { return values.map { _ in error } }
     }

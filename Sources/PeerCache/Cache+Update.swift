@@ -23,9 +23,7 @@ extension Cache {
     /// - Throws: The errors of ``set(_:_:ttl:)``. An unacknowledged update is not retried, so after `.indeterminate` it has been applied at
     ///   most once. Throws `.invalidConfiguration` in a strict cache, or for a removal in a cache with source versions; `.overloaded` if
     ///   conflicts persist for the whole request timeout; and `.incompatibleCache` if the owner runs a PeerCache version without `update`.
-    public func update<Result>(
-        _ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result
-    ) async throws -> Result {
+    public func update<Result>(_ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result) async throws -> Result {
         let bytes = key.keyBytes
         return try await self.change(bytes) { found in
             var value = decoded(found)

@@ -202,9 +202,7 @@ extension Cache {
         guard LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash) else { return nil }
         guard untyped.keyHolder.isLocalCopyUsable(key.hash), !untyped.pendingRemovals.covers(key, of: untyped),
             let found = untyped.storedValue(key)
-        else {
-            return nil
-        }
+        else { return nil }
         return untyped.isInvalidated(found, of: key, by: untyped.invalidationFence(for: key)) ? nil : try? codec.decode(found.bytes)
     }
 
@@ -260,8 +258,7 @@ extension Cache {
                 if let box { return box.value }
                 untyped.counters.add(.decodeFailures)
                 untyped.cluster.logger.debug(
-                    "Failed to decode a stored value",
-                    metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
+                    "Failed to decode a stored value", metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
                 return nil
             }
         }

@@ -78,12 +78,11 @@ public struct CacheOptions: Sendable, Hashable {
 
     /// Creates cache options. See the properties for the meaning of each parameter.
     public init(
-        ttl: Duration? = nil, copies: Int = 2, readFrom: Int = 1, ackedBy: Int = 1, nearFor: Duration? = nil,
-        nearSampling: Int = 4096, memoryMax: CachePeerConfiguration.ByteCount? = nil, loadTimeout: Duration = .seconds(10),
-        refreshAt: Double? = nil, staleFor: Duration = .zero, softTimeout: Duration? = nil, absentFor: Duration = .zero,
-        tier: Bool? = nil, acrossRegions: AcrossRegions = .removals, sourceLag: Duration = .seconds(5),
-        sharesObjects: Bool = false, keysAreSecret: Bool = false, ttlJitter: Double = 0, throwsIfUnreachable: Bool = false,
-        replaces: String? = nil
+        ttl: Duration? = nil, copies: Int = 2, readFrom: Int = 1, ackedBy: Int = 1, nearFor: Duration? = nil, nearSampling: Int = 4096,
+        memoryMax: CachePeerConfiguration.ByteCount? = nil, loadTimeout: Duration = .seconds(10), refreshAt: Double? = nil,
+        staleFor: Duration = .zero, softTimeout: Duration? = nil, absentFor: Duration = .zero, tier: Bool? = nil,
+        acrossRegions: AcrossRegions = .removals, sourceLag: Duration = .seconds(5), sharesObjects: Bool = false,
+        keysAreSecret: Bool = false, ttlJitter: Double = 0, throwsIfUnreachable: Bool = false, replaces: String? = nil
     ) {
         self.ttl = ttl
         self.copies = copies

@@ -176,8 +176,7 @@ extension CachePeer {
             return address
         } catch let error as BindError {
             throw PeerCacheError(
-                .addressUnavailable,
-                "bind: cannot listen on \(error.address). Use a free port and an address of this machine.",
+                .addressUnavailable, "bind: cannot listen on \(error.address). Use a free port and an address of this machine.",
                 underlying: error.underlying)
         } catch {
             await transport.stop()

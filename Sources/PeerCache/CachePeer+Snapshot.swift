@@ -170,8 +170,7 @@ extension CachePeer {
             slotsUnsettled: slots.unsettled, slotsOwed: slots.owed, slotsDirty: slots.dirty,
             slotsSilent: voters.nonVotingSlotCount, loadersRunning: engine.loaders.count,
             regions: (regions?.links ?? []).map { PeerSnapshot.Region($0.status) },
-            peerRequests: cluster.counters.value(.peerRequests),
-            peerErrors: cluster.counters.value(.peerErrors))
+            peerRequests: cluster.counters.value(.peerRequests), peerErrors: cluster.counters.value(.peerErrors))
     }
 
     /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
@@ -235,11 +234,10 @@ extension PeerSnapshot.Cache {
         let counters = cache.counters, usage = cache.store.usage(of: cache.index)
         self.init(
             nearHits: counters.value(.nearHits), nearSamples: counters.value(.nearSamples), nearStale: counters.value(.nearStale),
-            ownHits: counters.value(.ownHits), peerHits: counters.value(.peerHits),
-            misses: counters.misses, loads: counters.value(.loads),
+            ownHits: counters.value(.ownHits), peerHits: counters.value(.peerHits), misses: counters.misses, loads: counters.value(.loads),
             loadErrors: counters.value(.loadErrors), coalescedWaits: counters.value(.coalescedWaits),
-            fallbackLoads: counters.value(.fallbackLoads), loadsRefused: counters.value(.loadsRefused),
-            loadsRunning: cache.loadsRunning, served: counters.value(.served),
-            sets: counters.value(.sets), removes: counters.value(.removes), entries: usage.entries, bytes: usage.bytes)
+            fallbackLoads: counters.value(.fallbackLoads), loadsRefused: counters.value(.loadsRefused), loadsRunning: cache.loadsRunning,
+            served: counters.value(.served), sets: counters.value(.sets), removes: counters.value(.removes), entries: usage.entries,
+            bytes: usage.bytes)
     }
 }

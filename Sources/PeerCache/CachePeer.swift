@@ -59,8 +59,7 @@ public final class CachePeer: Service, Sendable {
         let cluster = Cluster(
             name: configuration.cluster, me: me, isObserver: configuration.role == .observer, requestTimeout: configuration.requestTimeout,
             valueBytesMax: validated.valueBytesMax, valueLimitDescription: configuration.describeValueLimit(validated.valueBytesMax),
-            clock: clock,
-            logger: configuration.logger)
+            clock: clock, logger: configuration.logger)
         let engine = Engine(
             cluster: cluster, store: store, memoryBytes: configuration.memory.bytes, loadsMax: configuration.limits.loadsMax,
             isolationTimeout: configuration.isolationTimeout, replica: validated.replica, gossip: validated.transport.gossip)
@@ -73,8 +72,7 @@ public final class CachePeer: Service, Sendable {
         tier = try (cluster.isObserver ? nil : configuration.tier).map {
             Tier(
                 try $0.makeStore(configuration), keepFor: $0.keepFor, timeout: $0.timeout, outboxBytes: outboxBytes, cluster: cluster,
-                caches: caches,
-                replicator: engine.replicator)
+                caches: caches, replicator: engine.replicator)
         }
         let links = configuration.otherRegions.sorted { $0.key < $1.key }.map { name, discovery in
             RegionLink(name, cluster: cluster, caches: caches, outboxBytes: outboxBytes) {
@@ -114,9 +112,7 @@ public final class CachePeer: Service, Sendable {
                 }
                 MembershipLog.write(event, view, cluster.clock, to: cluster.logger)
                 guard let event = PeerEvent(event) else { return }
-                broadcast.send(event) {
-                    (view()?.members ?? []).filter(\.status.isPresent).map { PeerEvent.Member($0.record) }
-                }
+                broadcast.send(event) { (view()?.members ?? []).filter(\.status.isPresent).map { PeerEvent.Member($0.record) } }
             })
         return Identity(transport: transport, refutations: returns, duplicates: duplicates)
     }
@@ -150,12 +146,10 @@ public final class CachePeer: Service, Sendable {
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> Value?)? = nil
     ) -> Cache<Key, Value> {
-        register(
-            name, codec, options,
-            loader.map { loader in
-                ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: false) { key, _ in Loaded(try await loader(key))
-                }
-            })
+        let erased: ErasedLoader? = loader.map { loader in
+            ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: false) { key, _ in Loaded(try await loader(key)) }
+        }
+        return register(name, codec, options, erased)
     }
 
     /// Registers a cache whose loader returns a ``Loaded``, which says whether and for how long to store the value. The loader receives the
@@ -237,7 +231,5 @@ public final class CachePeer: Service, Sendable {
 }
 
 extension PeerID {
-    static func random() -> PeerID {
-        PeerID(high: .random(in: 1 ... .max), low: .random(in: .min ... .max))
-    }
+    static func random() -> PeerID { PeerID(high: .random(in: 1 ... .max), low: .random(in: .min ... .max)) }
 }

@@ -58,9 +58,7 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
     /// The source line on which the error was created.
     public var line: Int
 
-    package init(
-        _ code: Code, _ message: String, underlying: (any Error)? = nil, file: String = #fileID, line: Int = #line
-    ) {
+    package init(_ code: Code, _ message: String, underlying: (any Error)? = nil, file: String = #fileID, line: Int = #line) {
         self.code = code
         self.message = message
         self.underlying = underlying

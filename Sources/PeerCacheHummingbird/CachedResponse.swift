@@ -84,9 +84,7 @@ extension ValueCodec<CachedResponse> {
 }
 
 extension ByteBuffer {
-    fileprivate mutating func write(short text: String) throws {
-        try writeLengthPrefixed(as: UInt16.self) { $0.writeString(text) }
-    }
+    fileprivate mutating func write(short text: String) throws { try writeLengthPrefixed(as: UInt16.self) { $0.writeString(text) } }
 
     fileprivate mutating func readShort() throws -> String {
         guard let slice = readLengthPrefixedSlice(as: UInt16.self) else { throw MalformedResponseError() }

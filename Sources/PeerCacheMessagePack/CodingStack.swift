@@ -37,9 +37,7 @@ package enum CodingStack {
         try withoutActuallyEscaping(body) { body in
             var result: Result<Output, any Error> = .failure(LargeStackUnavailable())
             var work: () -> Void = { result = Result(catching: body) }
-            withUnsafeMutablePointer(to: &work) { work in
-                _ = peercache_run_on_stack(largeStackBytes, callClosure, work)
-            }
+            withUnsafeMutablePointer(to: &work) { work in _ = peercache_run_on_stack(largeStackBytes, callClosure, work) }
             return try result.get()
         }
     }

@@ -60,9 +60,8 @@ private struct NestingEncoder: Encoder {
     private static func isPlain(_ type: Any.Type) -> Bool {
         type == String.self || type == Int.self || type == Double.self || type == Bool.self || type == Date.self || type == UInt8.self
             || type == Data.self || type == URL.self || type == Decimal.self || type == Int64.self || type == Int32.self
-            || type == Float.self
-            || type == UInt.self || type == UInt64.self || type == UInt32.self || type == UInt16.self || type == Int16.self
-            || type == Int8.self
+            || type == Float.self || type == UInt.self || type == UInt64.self || type == UInt32.self || type == UInt16.self
+            || type == Int16.self || type == Int8.self
     }
 
     // The containers implement the 128-bit integer methods explicitly, because the default implementations throw.

@@ -21,9 +21,7 @@ extension CachePeer {
     ///     `loadTimeout` makes running loads time out.
     ///   - configure: Modifies the configuration. Its addresses, discovery and admin settings are ignored.
     /// - Throws: `.invalidConfiguration` if a setting is invalid.
-    public static func alone(
-        clock: ManualClock? = nil, configure: (inout CachePeerConfiguration) -> Void = { _ in }
-    ) throws -> CachePeer {
+    public static func alone(clock: ManualClock? = nil, configure: (inout CachePeerConfiguration) -> Void = { _ in }) throws -> CachePeer {
         var configuration = CachePeerConfiguration(cluster: "test")
         configure(&configuration)
         configuration.role = .peer

@@ -37,8 +37,7 @@ public struct TestClusterError: Error, Sendable, CustomStringConvertible {
 /// - Throws: Any error from `body`, ``TestClusterError``, or `PeerCacheError` for an invalid configuration.
 public func withTestCluster<Result: Sendable>(
     _ count: Int = 3, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
-    prepare: @escaping @Sendable (CachePeer) -> Void = { _ in },
-    _ body: (TestCluster) async throws -> Result
+    prepare: @escaping @Sendable (CachePeer) -> Void = { _ in }, _ body: (TestCluster) async throws -> Result
 ) async throws -> Result {
     guard 1...50 ~= count else { throw TestClusterError(description: "Cannot create a cluster of \(count) peers; use 1...50.") }
     let cluster = TestCluster(configure, prepare)

@@ -103,10 +103,7 @@ final class TestMember: Sendable {
     }
 
     func resume() {
-        let gate = state.withLock { state in
-            defer { state.gate = nil }
-            return state.gate
-        }
+        let gate = state.withLock { $0.gate.take() }
         gate?.signal()
         (eventLoops as? any SimulatedEventLoop)?.setPaused(false)
     }

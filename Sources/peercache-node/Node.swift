@@ -35,9 +35,7 @@ struct Node: Sendable {
             ServiceGroupConfiguration.ServiceConfiguration(
                 service: $0, successTerminationBehavior: .gracefullyShutdownGroup, failureTerminationBehavior: .gracefullyShutdownGroup)
         }
-        try await ServiceGroup(
-            configuration: .init(services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger)
-        ).run()
+        try await ServiceGroup(configuration: .init(services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger)).run()
     }
 }
 
@@ -77,8 +75,6 @@ private struct StartupLogger: Service {
         try? await gracefulShutdown()
     }
 
-    private var isOpen: Bool {
-        (node.isProxy || node.peer.address != nil) && node.redis.address != nil
-    }
+    private var isOpen: Bool { (node.isProxy || node.peer.address != nil) && node.redis.address != nil }
 }
 #endif

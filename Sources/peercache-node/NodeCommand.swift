@@ -43,9 +43,7 @@ struct NodeCommand: AsyncParsableCommand {
     @Option(help: .init("The cluster's original secret, which determines key placement. Always set it once you rotate.", valueName: "file"))
     var hashKeyFile: [String] = []
 
-    @Option(
-        help: .init("This node's PEM certificate, used instead of the secret. It is reloaded when it changes.", valueName: "file")
-    )
+    @Option(help: .init("This node's PEM certificate, used instead of the secret. It is reloaded when it changes.", valueName: "file"))
     var tlsCertificate: [String] = []
 
     @Option(help: .init("The certificate's private key.", valueName: "file"))

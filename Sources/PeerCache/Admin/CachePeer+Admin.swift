@@ -40,9 +40,7 @@ private struct PeerAdminSource: AdminDataSource {
     var isReady: Bool { peer.readiness.isReady }
     var cacheNames: [String] { peer.engine.caches.all.map(\.name) }
 
-    func metrics() -> (contentType: String, body: ByteBuffer) {
-        (MetricsPage.contentType, MetricsPage.text(peer.statistics))
-    }
+    func metrics() -> (contentType: String, body: ByteBuffer) { (MetricsPage.contentType, MetricsPage.text(peer.statistics)) }
 
     func clusterStatus() async -> ClusterStatus { await peer.clusterStatus() }
 

@@ -69,9 +69,7 @@ final class ClusterCollector: Sendable {
         return status.bounded
     }
 
-    private func status(
-        _ statuses: [PeerID: PeerStatus], _ own: () -> PeerStatus
-    ) -> ClusterStatus {
+    private func status(_ statuses: [PeerID: PeerStatus], _ own: () -> PeerStatus) -> ClusterStatus {
         let routing = cluster.routing, owned = routing.placement.slotCounts(rank: 0), now = cluster.milliseconds
         func seconds(since clock: UInt64) -> Int? {
             clock == 0 ? nil : Int(clamping: (now - min(now, Stamp(clock: clock, origin: 0).milliseconds)) / 1000)
@@ -90,7 +88,6 @@ final class ClusterCollector: Sendable {
         return ClusterStatus(
             cluster: configuration.cluster, me: cluster.me.description, isObserver: cluster.isObserver, members: members,
             silenced: Set(configuration.silencedAdvice.compactMap { AdviceKind(rawValue: $0.rawValue) }),
-            memorySetting: configuration.names.memory,
-            observerRedisClients: cluster.isObserver ? redisPorts.recent : nil)
+            memorySetting: configuration.names.memory, observerRedisClients: cluster.isObserver ? redisPorts.recent : nil)
     }
 }

@@ -13,11 +13,11 @@ final class RecentStatistics: Sendable {
     private struct Sample: Sendable {
         var nanoseconds: Int64
         /// The totals of each cache, in registration order.
-        var caches: [CacheTotals] = []
-        var delays = [UInt64](repeating: 0, count: DurationBuckets.delays.labels.count)
-        var processorSeconds = 0.0
-        var evictions = 0
-        var missRatioEstimate = MissRatioEstimate()
+        var caches: [CacheTotals]
+        var delays: [UInt64]
+        var processorSeconds: Double
+        var evictions: Int
+        var missRatioEstimate: MissRatioEstimate
 
         init(_ stats: PeerStatistics) {
             nanoseconds = ClusterClock.monotonicNanoseconds
@@ -26,6 +26,12 @@ final class RecentStatistics: Sendable {
             processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
             evictions = stats.memory.evictions
             missRatioEstimate = stats.missRatioEstimate
+        }
+
+        /// Returns the activity of each cache since an earlier sample, which may lack the caches that were registered later.
+        func deltas(since earlier: Sample?) -> [CacheTotals] {
+            let before = earlier?.caches ?? []
+            return caches.enumerated().map { index, totals in totals.since(index < before.count ? before[index] : nil) }
         }
     }
 
@@ -42,6 +48,8 @@ final class RecentStatistics: Sendable {
         var startedAt: Int64?
         var digest: (value: UInt64, since: Int64)?
         var cachedJSON: (bytes: [UInt8], nanoseconds: Int64)?
+
+        mutating func trackDigest(_ value: UInt64, at now: Int64) { if digest?.value != value { digest = (value, now) } }
     }
     private let state = Lock(State())
     private static let samplesMax = 7
@@ -54,10 +62,7 @@ final class RecentStatistics: Sendable {
     }
     /// Returns the last minute's hit ratio and the estimates for half and double the memory, or nil if there were no reads.
     func hitRatios(_ stats: PeerStatistics) -> HitRatios? {
-        let now = Sample(stats), before = state.withLock { $0.samples.first }
-        let deltas = now.caches.enumerated().map { index, cache in
-            cache.since(before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil })
-        }
+        let now = Sample(stats), before = state.withLock { $0.samples.first }, deltas = now.deltas(since: before)
         let reads = deltas.reduce(0.0) { $0 + Double($1.readCount) }
         return HitRatios(
             reads: reads, hits: reads - deltas.reduce(0.0) { $0 + Double(max($1.loadCount, $1.missCount)) },
@@ -71,9 +76,9 @@ final class RecentStatistics: Sendable {
         let sample = Sample(stats)
         state.withLock { state in
             state.startedAt = state.startedAt ?? sample.nanoseconds
-            Self.trackDigest(stats.routing.digest, sample.nanoseconds, &state)
+            state.trackDigest(stats.routing.digest, at: sample.nanoseconds)
             if let last = state.samples.last {
-                let deltas = sample.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
+                let deltas = sample.deltas(since: last)
                 state.readTrend.append(deltas.reduce(0) { $0 + $1.readCount })
                 state.loadTrend.append(deltas.reduce(0) { $0 + $1.loadCount })
                 state.readTrend = state.readTrend.suffix(PeerStatus.trendMax)
@@ -83,18 +88,13 @@ final class RecentStatistics: Sendable {
                 }
             }
             if let first = state.samples.first {
-                for (index, totals) in sample.caches.enumerated() {
-                    let delta = totals.since(first.caches.indices.contains(index) ? first.caches[index] : nil)
+                for (index, delta) in sample.deltas(since: first).enumerated() {
                     state.slowerThanLoaderSince[index] = delta.isUseless ? state.slowerThanLoaderSince[index] ?? sample.nanoseconds : nil
                 }
             }
             state.samples.append(sample)
             if state.samples.count > Self.samplesMax { state.samples.removeFirst() }
         }
-    }
-
-    private static func trackDigest(_ digest: UInt64, _ now: Int64, _ state: inout State) {
-        if state.digest?.value != digest { state.digest = (digest, now) }
     }
 
     /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
@@ -115,44 +115,40 @@ final class RecentStatistics: Sendable {
 
     func status(_ stats: PeerStatistics) -> PeerStatus {
         let now = Sample(stats), routing = stats.routing
-        let (before, startedAt, digestSince, failing, useless, readTrend, loadTrend) = state.withLock { state in
-            Self.trackDigest(routing.digest, now.nanoseconds, &state)
-            return (
-                state.samples.first, state.startedAt ?? now.nanoseconds, state.digest?.since ?? now.nanoseconds, state.failingSince,
-                state.slowerThanLoaderSince,
-                state.readTrend, state.loadTrend
-            )
+        func seconds(since start: Int64) -> Int { Int((now.nanoseconds - start) / 1_000_000_000) }
+        let history: State = state.withLock { state in
+            state.trackDigest(routing.digest, at: now.nanoseconds)
+            return state
         }
+        let before = history.samples.first
         let window = max(1, Double(now.nanoseconds - (before?.nanoseconds ?? now.nanoseconds)) / 1_000_000_000)
         let record = routing.view?.member(routing.me)?.record
         let memory = stats.memory, slots = stats.slots
         let caches = stats.caches.enumerated().map { index, cache in
-            let totals = index < now.caches.count ? now.caches[index] : CacheTotals(cache)
-            return PeerStatus.Cache(
-                cache, totals, since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
-                failingSeconds: failing[index].map { Int((now.nanoseconds - $0) / 1_000_000_000) },
-                slowerThanLoaderSeconds: useless[index].map { Int((now.nanoseconds - $0) / 1_000_000_000) })
+            PeerStatus.Cache(
+                cache, now.caches[index], since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
+                failingSeconds: history.failingSince[index].map { seconds(since: $0) },
+                slowerThanLoaderSeconds: history.slowerThanLoaderSince[index].map { seconds(since: $0) })
         }
         let selected =
             caches.count <= PeerStatus.cachesMax
             ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(PeerStatus.cachesMax))
         return PeerStatus(
             id: routing.me.description, name: configuration.identity.name, zone: configuration.identity.zone,
-            address: record?.address.description ?? "", seconds: Int((now.nanoseconds - startedAt) / 1_000_000_000),
+            address: record?.address.description ?? "", seconds: seconds(since: history.startedAt ?? now.nanoseconds),
             reasons: stats.reasons, digest: String(routing.digest, radix: 16),
-            digestSeconds: Int((now.nanoseconds - digestSince) / 1_000_000_000),
+            digestSeconds: seconds(since: history.digest?.since ?? now.nanoseconds),
             ownedSlots: routing.myIndex.map { routing.placement.slotCounts(rank: 0)[$0] } ?? 0,
             unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: stats.nonVotingSlots,
             storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: stats.nearEntries,
             connections: stats.links.count, plainConnections: stats.plainConnections, loadersRunning: stats.loadersRunning,
             regions: stats.regions.map(PeerStatus.Region.init),
-            residentBytes: ProcessStatistics.resident,
-            window: window,
+            residentBytes: ProcessStatistics.resident, window: window,
             processor: before.map { (now.processorSeconds - $0.processorSeconds) / window },
             loopDelay: zip(now.delays, before?.delays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
             evictions: UInt64(max(0, now.evictions - (before?.evictions ?? now.evictions))),
-            caches: selected, cachesLeftOut: caches.count - selected.count, hotKeys: topKeys(stats, window: window), readTrend: readTrend,
-            loadTrend: loadTrend,
+            caches: selected, cachesLeftOut: caches.count - selected.count, hotKeys: topKeys(stats, window: window),
+            readTrend: history.readTrend, loadTrend: history.loadTrend,
             hitsLostByHalf: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? now.missRatioEstimate.lostByHalf),
             hitsGainedByDouble: now.missRatioEstimate.gainedByDouble
                 - (before?.missRatioEstimate.gainedByDouble ?? now.missRatioEstimate.gainedByDouble),
@@ -194,9 +190,9 @@ private struct CacheTotals: Sendable {
     static let counters: [CacheCounter] = [
         .nearHits, .ownHits, .peerHits, .missedUntold, .loads, .loadErrors, .loadsRefused, .sets, .removes,
     ]
-    var counts = [UInt64](repeating: 0, count: Self.counters.count)
-    var reads = [UInt64](repeating: 0, count: DurationBuckets.calls.labels.count)
-    var loaders = [UInt64](repeating: 0, count: DurationBuckets.loads.labels.count)
+    var counts: [UInt64]
+    var reads: [UInt64]
+    var loaders: [UInt64]
     var evictions: UInt64
     /// The total durations of the reads that missed the near cache, and of the loader calls.
     var readNanoseconds: UInt64
@@ -243,11 +239,9 @@ extension PeerStatus.Cache {
     fileprivate init(
         _ cache: UntypedCache, _ totals: CacheTotals, since before: CacheTotals?, failingSeconds: Int?, slowerThanLoaderSeconds: Int?
     ) {
-        let delta = totals.since(before), counts = delta.counts, usage = cache.store.usage(of: cache.index)
-        let options = cache.options
+        let delta = totals.since(before), counts = delta.counts, usage = cache.store.usage(of: cache.index), options = cache.options
         self.init(
-            name: cache.name, isStrict: cache.options.scheme != nil, copies: cache.options.copies, near: counts[0], own: counts[1],
-            peer: counts[2],
+            name: cache.name, isStrict: options.scheme != nil, copies: options.copies, near: counts[0], own: counts[1], peer: counts[2],
             misses: counts[3], loads: counts[4], loadErrors: counts[5], refused: counts[6], writes: counts[7] + counts[8],
             reads: delta.reads, loaders: delta.loaders, entries: usage.entries, bytes: usage.bytes, evictions: delta.evictions,
             isIrreplaceable: cache.loader == nil && totals.loadCount == 0 && (cache.keysAreSecret || options.ackedBy > 1),

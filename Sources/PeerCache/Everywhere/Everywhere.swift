@@ -96,7 +96,7 @@ extension CachePeer {
                     return EverywhereValue.Content(bytes: bytes, object: NearBox(value), schema: ValueSchema.fingerprint(of: value))
                 })
         }
-        if let problem = value.problem { engine.caches.recordError(problem) } else { value.step() }
+        if let failure = value.failure { engine.caches.recordError(failure) } else { value.step() }
         return Everywhere(storage: value, usage: usage, reader: EverywhereReader(value))
     }
 }

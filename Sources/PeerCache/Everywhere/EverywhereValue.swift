@@ -41,7 +41,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     let type: UInt32
     private let cluster: Cluster
     private let loaders: TaskOwner
-    private let failure: PeerCacheError?
+    /// The reason why the value is invalid and will never be loaded, or nil if it is valid.
+    let failure: PeerCacheError?
     private let state: Lock<State>
     private let changes = ChangeSignal()
     private let hasWarnedOfType = Atomic(false), hasWarnedOfOverload = Atomic(false), hasLoggedSchema = Atomic(false)
@@ -83,8 +84,6 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         return nil
     }
 
-    var problem: PeerCacheError? { failure }
-
     /// The stamp of the value that readers see, or zero if that is the initial one.
     var stamp: Stamp { state.withLock { $0.machine.visibleStamp } }
 
@@ -104,9 +103,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     func reset() {
         state.withLock { state in
             if let running = state.machine.running.last {
-                state.failure = (
-                    running, PeerCacheError(.indeterminate, "This peer's clock was ahead, so \"\(name)\" is being reloaded.")
-                )
+                state.failure = (running, PeerCacheError(.indeterminate, "This peer's clock was ahead, so \"\(name)\" is being reloaded."))
             }
             state.machine.reset()
         }

@@ -29,7 +29,7 @@ final class EverywhereValues: Plugin {
                     PeerCacheError(.invalidConfiguration, "The limit of \(EverywhereValues.countMax) everywhere values has been reached."))
             }
             let value = make(nil)
-            guard value.problem == nil else { return value }
+            guard value.failure == nil else { return value }
             values.byName[name] = (value, type)
             values.all.append(value)
             return value

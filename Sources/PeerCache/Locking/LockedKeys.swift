@@ -239,11 +239,10 @@ package struct LockedKeys: Sendable {
             return true
         }
         if isOverwrite, preserved.isEmpty { entry.version = VersionedValue.overwriteStamp }
-        guard
-            try await PeerCacheError.converting({
-                try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
-            })
-        else {
+        let isAcknowledged = try await PeerCacheError.converting {
+            try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
+        }
+        guard isAcknowledged else {
             release([key], at: owner)
             return false
         }

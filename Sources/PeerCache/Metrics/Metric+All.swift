@@ -18,11 +18,7 @@ extension Metric {
             label: "reason", source: .caches(MissReason.allCases.map { ($0.rawValue, $0.wire.counter) } + [("unknown", .missedUntold)])),
         cache("loads_total", "Loader calls on this peer", .loads),
         cache("load_errors_total", "Loader calls that threw", .loadErrors),
-        Metric(
-            name: loadDuration, kind: .histogram, help: "Loader duration in seconds",
-            source: .read { source in
-                source.caches.map { MetricSample($0.metrics.labels, nil, .histogram($0.metrics.loadDuration.durations.reading(.all))) }
-            }),
+        perCache(loadDuration, .histogram, "Loader duration in seconds") { .histogram($0.metrics.loadDuration.durations.reading(.all)) },
         cache("coalesced_waits_total", "Reads that waited for another read's load", .coalescedWaits),
         cache(
             "loads_refused_total", "Reads rejected because of too many running loaders or too many callers waiting for one", .loadsRefused),
@@ -31,13 +27,10 @@ extension Metric {
         cache("sets_total", "Set operations issued by this process", .sets),
         cache("removes_total", "Remove operations issued by this process", .removes),
         Metric(
-            name: "operation_errors_total", kind: .counter, help: "Failed operations in this process, by error code",
-            label: "code",
+            name: "operation_errors_total", kind: .counter, help: "Failed operations in this process, by error code", label: "code",
             source: .read { source in
                 source.caches.flatMap { cache in
-                    ErrorKind.operationErrors.map {
-                        MetricSample(cache.metrics.labels, "\($0)", .count(cache.errors.value($0)))
-                    }
+                    ErrorKind.operationErrors.map { MetricSample(cache.metrics.labels, "\($0)", .count(cache.errors.value($0))) }
                 }
             }),
         cache("decode_failures_total", "Stored values that the codec could not decode", .decodeFailures),
@@ -59,27 +52,15 @@ extension Metric {
                     }
                 }
             }),
-        Metric(
-            name: "cache_bytes", kind: .gauge, help: "Bytes used by a cache in this peer's store, including overhead",
-            source: .read { source in
-                source.caches.map {
-                    MetricSample($0.metrics.labels, nil, .gauge(Double($0.store.usage(of: $0.index).bytes)))
-                }
-            }),
-        Metric(
-            name: "cache_evictions_total", kind: .counter, help: "Entries of a cache that this peer evicted because memory was full",
-            source: .read { source in
-                source.caches.map {
-                    MetricSample($0.metrics.labels, nil, .count(UInt64($0.store.evictions(of: $0.index))))
-                }
-            }),
-        Metric(
-            name: "cache_entries", kind: .gauge, help: "Entries of a cache in this peer's store",
-            source: .read { source in
-                source.caches.map {
-                    MetricSample($0.metrics.labels, nil, .gauge(Double($0.store.usage(of: $0.index).entries)))
-                }
-            }),
+        perCache("cache_bytes", .gauge, "Bytes used by a cache in this peer's store, including overhead") {
+            .gauge(Double($0.store.usage(of: $0.index).bytes))
+        },
+        perCache("cache_evictions_total", .counter, "Entries of a cache that this peer evicted because memory was full") {
+            .count(UInt64($0.store.evictions(of: $0.index)))
+        },
+        perCache("cache_entries", .gauge, "Entries of a cache in this peer's store") {
+            .gauge(Double($0.store.usage(of: $0.index).entries))
+        },
     ]
 
     // MARK: The peer
@@ -108,8 +89,7 @@ extension Metric {
         gauge("store_limit_bytes", "Capacity of the store in bytes") { Double($0.memory.limit) },
         Metric(
             name: "hit_ratio", kind: .gauge,
-            help: "Hit ratio in the last minute, with estimates for half and double the memory",
-            label: "memory",
+            help: "Hit ratio in the last minute, with estimates for half and double the memory", label: "memory",
             source: .read { source in
                 guard let ratios = source.hitRatios else { return [] }
                 return [("half", ratios.half), ("present", ratios.now), ("double", ratios.double)].map {
@@ -130,24 +110,16 @@ extension Metric {
         gauge("loaders_running", "Running loaders of all caches, including those whose callers stopped waiting") {
             Double($0.loadersRunning)
         },
-        gauge("journal_entries", "This process's acknowledged writes that are not replicated yet") {
-            Double($0.journalEntries)
-        },
+        gauge("journal_entries", "This process's acknowledged writes that are not replicated yet") { Double($0.journalEntries) },
         gauge("invalidations_waiting", "Unacknowledged key and tag invalidations that this process is retrying") {
             Double($0.pendingRemovals)
         },
         gauge("tier_up", "1 if the backing store responds, or 0 if it is down or not configured") { $0.tier?.isUp == true ? 1 : 0 },
-        gauge("tier_pending_writes", "Changed keys not yet written to the backing store") {
-            Double($0.tier?.pendingCount ?? 0)
-        },
+        gauge("tier_pending_writes", "Changed keys not yet written to the backing store") { Double($0.tier?.pendingCount ?? 0) },
         region("region_reached", "1 if the other region acknowledges writes, otherwise 0") { $0.isReachable ? 1 : 0 },
-        region("region_behind_seconds", "Age of the oldest write that the other region has not acknowledged") {
-            Double($0.lag) / 1_000
-        },
+        region("region_behind_seconds", "Age of the oldest write that the other region has not acknowledged") { Double($0.lag) / 1_000 },
         region("region_waiting_keys", "Keys queued for the other region") { Double($0.waiting) },
-        peer(
-            "journal_overflows_total", "Acknowledged writes that did not fit in the journal",
-            .journalOverflows),
+        peer("journal_overflows_total", "Acknowledged writes that did not fit in the journal", .journalOverflows),
         peer("journal_replays_total", "Acknowledged writes replayed to a dead owner's successor", .journalReplays),
         peer("pulled_bytes_total", "Bytes fetched from other peers during takeovers", .bytesPulled),
         peer("warm_hits_total", "Reads served by the previous owner during a takeover", .warmHits),
@@ -182,13 +154,9 @@ extension Metric {
             .sharersDisplaced),
         peer("clock_skews_total", "Writes from other peers rejected because their stamp was too far in the future", .clockSkew),
         gauge("connections", "Currently connected peers") { Double($0.links.count) },
-        gauge("connections_plain", "Unencrypted connections, including those of observers") {
-            Double($0.plainConnections)
-        },
+        gauge("connections_plain", "Unencrypted connections, including those of observers") { Double($0.plainConnections) },
         counter("connections_opened_total", "Connections opened to and from other peers") { $0.counts.connectionsOpened },
-        counter("handshakes_refused_total", "Handshakes rejected because too many arrived") {
-            $0.counts.handshakesRefused
-        },
+        counter("handshakes_refused_total", "Handshakes rejected because too many arrived") { $0.counts.handshakesRefused },
         counter("frames_refused_total", "Frames that violated the protocol") { $0.counts.framesRefused },
     ]
 
@@ -235,6 +203,14 @@ extension Metric {
         Metric(name: name, kind: .counter, help: help, source: .caches([(nil, counter)]))
     }
 
+    private static func perCache(
+        _ name: String, _ kind: Kind, _ help: String, _ read: @escaping @Sendable (UntypedCache) -> MetricSample.Value
+    ) -> Metric {
+        Metric(
+            name: name, kind: kind, help: help,
+            source: .read { source in source.caches.map { MetricSample($0.metrics.labels, nil, read($0)) } })
+    }
+
     private static func peer(_ name: String, _ help: String, _ counter: PeerCounter) -> Metric {
         Metric(name: name, kind: .counter, help: help, source: .peer(counter))
     }
@@ -246,11 +222,7 @@ extension Metric {
     private static func region(_ name: String, _ help: String, _ read: @escaping @Sendable (RegionLink.Status) -> Double) -> Metric {
         Metric(
             name: name, kind: .gauge, help: help, label: "other_region",
-            source: .read { source in
-                source.regions.map {
-                    MetricSample(source.labels, $0.name, .gauge(read($0)))
-                }
-            })
+            source: .read { source in source.regions.map { MetricSample(source.labels, $0.name, .gauge(read($0))) } })
     }
 
     private static func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerStatistics) -> UInt64) -> Metric {

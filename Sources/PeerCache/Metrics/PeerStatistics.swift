@@ -35,9 +35,8 @@ extension CachePeer {
         var stats = PeerStatistics(
             labels: metrics.labels, routing: cluster.routing, reasons: readiness.reasons, caches: engine.caches.all, memory: memory,
             missRatioEstimate: engine.store.missRatioEstimate(memory), slots: engine.replicator.counts,
-            nonVotingSlots: voters.nonVotingSlotCount,
-            nearEntries: engine.coherence.near.usage.entries, loadersRunning: engine.loaders.count,
-            journalEntries: engine.writes.journal.count,
+            nonVotingSlots: voters.nonVotingSlotCount, nearEntries: engine.coherence.near.usage.entries,
+            loadersRunning: engine.loaders.count, journalEntries: engine.writes.journal.count,
             pendingRemovals: engine.pendingRemovals.pendingCount, tier: tier.map { ($0.isUp, $0.pendingCount) },
             regions: regions?.links.map(\.status) ?? [], everywhereAges: everywhereValues.all.map { ($0.name, $0.ageMilliseconds) },
             counts: transport.counts, links: cluster.directory.all(), plainConnections: cluster.directory.plainCount,

@@ -9,20 +9,13 @@ internal import Darwin
 #endif
 
 /// This process's resource usage, for the metrics page. A property is nil if the platform does not report it.
+/// Creating an instance reads the current usage, which takes O(open files) time.
 struct ProcessStatistics: Sendable {
     /// The CPU time in user and system mode, in seconds.
-    var processorSeconds: Double
-    var residentBytes: Int?
-    var openFiles: Int?
-    var openFilesMax: Int?
-
-    /// Reads the current usage. Takes O(open files) time.
-    init() {
-        processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
-        residentBytes = Self.resident
-        openFiles = FileDescriptors.countOpen()
-        openFilesMax = FileDescriptors.limit
-    }
+    let processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
+    let residentBytes: Int? = ProcessStatistics.resident
+    let openFiles: Int? = FileDescriptors.countOpen()
+    let openFilesMax: Int? = FileDescriptors.limit
 
     /// The process's resident memory, in bytes.
     static var resident: Int? {

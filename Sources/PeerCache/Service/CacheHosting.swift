@@ -63,8 +63,7 @@ extension WireCache {
         self.init(
             name: cache.nameBytes, type: cache.typeFingerprint, copies: options.copies, ackedBy: options.ackedBy,
             nearMilliseconds: UInt64(options.effectiveNearFor.millisecondsRoundedUp),
-            staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp),
-            isVersioned: cache.types.isVersioned, isRelayed: isRelayed || cache.types.isHosted,
-            replaces: Array((replaces ?? "").utf8))
+            staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp), isVersioned: cache.types.isVersioned,
+            isRelayed: isRelayed || cache.types.isHosted, replaces: Array((replaces ?? "").utf8))
     }
 }

@@ -1,6 +1,5 @@
 internal import PeerCacheEngine
 
-/// The periodic work of a running peer.
 extension CachePeer {
     /// Runs the peer's periodic work ten times a second until the task is cancelled.
     func runHousekeeping() async {

@@ -91,8 +91,7 @@ extension CachePeerConfiguration {
             record.weight = UInt16(identity.weight)
             record.versionHigh = maxProtocolVersion
             var transport = TransportConfiguration(
-                handshake: handshake,
-                settings: SettingsFingerprint(hashKey: hashKey.fingerprint),
+                handshake: handshake, settings: SettingsFingerprint(hashKey: hashKey.fingerprint),
                 bind: PeerAddress(host: bind.host, port: UInt16(bind.port)), record: record, group: eventLoopGroup, logger: logger)
             if case .mutualTLS(let certificate, let key, let roots, let names) = self.security?.kind {
                 transport.tls = try MutualTLS(

@@ -41,8 +41,7 @@ final class EventBroadcast: Sendable {
     func finish() {
         let entries = state.withLock { state in
             state.isFinished = true
-            defer { state.entries = [] }
-            return state.entries
+            return exchange(&state.entries, with: [])
         }
         for entry in entries { entry.subscriber?.finish() }
     }
@@ -111,8 +110,7 @@ private final class Subscriber: Sendable {
     func finish() {
         let readers = state.withLock { state in
             state.isFinished = true
-            defer { state.readers = [] }
-            return state.readers
+            return exchange(&state.readers, with: [])
         }
         for reader in readers { reader.resume(returning: nil) }
     }

@@ -39,12 +39,8 @@ struct MemoryCeiling: Equatable {
             } else {
                 return []
             }
-            var names = parts[2].split(separator: "/").filter { $0 != ".." }
-            var files: [String] = []
-            while true {
-                files.append(([folder] + names.map(String.init) + [file]).joined(separator: "/"))
-                if names.popLast() == nil { return files }
-            }
+            let components: [String] = [folder] + parts[2].split(separator: "/").filter { $0 != ".." }.map { String($0) }
+            return (1...components.count).reversed().map { "\(components.prefix($0).joined(separator: "/"))/\(file)" }
         }
     }
 

@@ -6,9 +6,8 @@ enum SettingText {
 
     /// Returns the text without surrounding white space, invisible characters and quotation marks.
     static func cleaned(_ text: some StringProtocol) -> String {
-        func trimmed(_ text: some StringProtocol) -> String { trimming(text) { $0.properties.isWhitespace || isInvisible($0) } }
-        let text = trimmed(text)
-        return isQuoted(text) ? trimmed(text.dropFirst().dropLast()) : text
+        let text = trimming(text, isBlank)
+        return isQuoted(text) ? trimming(text.dropFirst().dropLast(), isBlank) : text
     }
 
     static func trimmingWhitespace(_ text: some StringProtocol) -> String { trimming(text) { $0.properties.isWhitespace } }
@@ -25,7 +24,7 @@ enum SettingText {
         } else if trimmingWhitespace(text) != text {
             found.append("leading or trailing white space")
         }
-        let visible = trimming(text) { $0.properties.isWhitespace || isInvisible($0) }
+        let visible = trimming(text, isBlank)
         if quotes.contains(where: { visible.first == $0.opening && visible.last == $0.closing }), visible.count > 1 {
             found.append("quotation marks")
         }
@@ -38,6 +37,8 @@ enum SettingText {
         text.count > 1
             && quotes.contains { text.first == $0.opening && text.last == $0.closing && !text.dropFirst().dropLast().contains($0.closing) }
     }
+
+    private static func isBlank(_ scalar: Unicode.Scalar) -> Bool { scalar.properties.isWhitespace || isInvisible(scalar) }
 
     private static func isInvisible(_ scalar: Unicode.Scalar) -> Bool {
         [.format, .control].contains(scalar.properties.generalCategory) && !scalar.properties.isWhitespace

@@ -32,9 +32,7 @@ public struct TierEntry: Sendable, Hashable {
     /// The time after which the store should drop the entry, or nil if it never expires.
     public let lifetime: Duration?
 
-    package init(key: [UInt8], value: [UInt8], lifetime: Duration?) {
-        (self.key, self.value, self.lifetime) = (key, value, lifetime)
-    }
+    package init(key: [UInt8], value: [UInt8], lifetime: Duration?) { (self.key, self.value, self.lifetime) = (key, value, lifetime) }
 
     /// The version, as 24 lowercase hexadecimal digits. Compare versions as strings, where higher is newer. The value also contains it.
     public var version: String { Self.version(of: value) }

@@ -90,9 +90,7 @@ extension AdminPage {
             <dl>\(facts.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>
             """
     }
-}
 
-extension AdminPage {
     private func displayText(_ event: KeyReport.Event, _ peer: (String) -> HTML) -> HTML {
         let reason: HTML =
             switch event.loss {

@@ -40,15 +40,11 @@ struct AdminPage: Sendable {
             """
     }
 
-    var overview: HTML {
-        "\(findings)\(tiles)\(peers)\(cachesTable)\(redisClients)\(hotKeys)"
-    }
+    var overview: HTML { "\(findings)\(tiles)\(peers)\(cachesTable)\(redisClients)\(hotKeys)" }
 
     // MARK: Summary
 
-    private var findings: HTML {
-        "<div class=\"findings\">\(status.findings.prefix(8).map { finding in HTML.finding(finding) })</div>"
-    }
+    private var findings: HTML { "<div class=\"findings\">\(status.findings.prefix(8).map { finding in HTML.finding(finding) })</div>" }
 
     private var tiles: HTML {
         let all = ClusterStatus.all(caches), reports = status.reported
@@ -104,9 +100,7 @@ struct AdminPage: Sendable {
 
     private func peer(_ member: ClusterStatus.Member) -> HTML {
         let peerStatus = member.reported
-        let reads =
-            peerStatus.map { peerStatus in NumberFormat.perSecond(peerStatus.caches.reduce(0) { $0 + $1.readCount }, peerStatus.window) }
-            ?? ""
+        let reads = peerStatus.map { report in NumberFormat.perSecond(report.caches.reduce(0) { $0 + $1.readCount }, report.window) } ?? ""
         return """
             <a class="peer \("\(member.level)")" href="/peers/\(member.id)" title="\(member.title), \(member.address)">
             <span class="name">\(HTML.name(short(member.title)))</span>

@@ -12,9 +12,7 @@ struct AdminRouter: Sendable {
         let isReading = request.method == .GET || request.method == .HEAD
         // Probes carry no token, so they are answered before the access check and reveal nothing but the status.
         if isReading, request.path == "/healthz" { return .text(.ok, "ok") }
-        if isReading, request.path == "/readyz" {
-            return source.isReady ? .text(.ok, "ready") : .text(.serviceUnavailable, "not ready")
-        }
+        if isReading, request.path == "/readyz" { return source.isReady ? .text(.ok, "ready") : .text(.serviceUnavailable, "not ready") }
         if let refusal = accessControl.rejection(of: request) { return refusal }
         guard isReading || (request.method == .POST && request.path == "/key") else {
             return .text(.methodNotAllowed, "Use GET.", headers: [("Allow", request.path == "/key" ? "GET, HEAD, POST" : "GET, HEAD")])

@@ -92,8 +92,7 @@ extension ClusterStatus {
             }
         }
         if let softMilliseconds = costs.softMilliseconds, softMilliseconds > 0, cache.loads * 60 >= Self.loadsMin,
-            let p5Nanoseconds = cache.loaders.quantile(0.05, .loads),
-            p5Nanoseconds > softMilliseconds * 1e6
+            let p5Nanoseconds = cache.loaders.quantile(0.05, .loads), p5Nanoseconds > softMilliseconds * 1e6
         {
             found.append(
                 .advice(

@@ -23,9 +23,8 @@ package struct ClusterStatus: Sendable {
             secondsSinceDeparture: Int? = nil, seconds: Int? = nil, ownedSlots: Int, reported: PeerStatus? = nil
         ) {
             (self.id, self.name, self.address, self.zone, self.status, self.cause) = (id, name, address, zone, status, cause)
-            (self.secondsSinceDeparture, self.seconds, self.ownedSlots, self.reported) = (
-                secondsSinceDeparture, seconds, ownedSlots, reported
-            )
+            (self.secondsSinceDeparture, self.seconds) = (secondsSinceDeparture, seconds)
+            (self.ownedSlots, self.reported) = (ownedSlots, reported)
         }
 
         var title: String { name.isEmpty ? address : name }

@@ -156,10 +156,9 @@ package struct PeerStatus: Codable, Sendable {
 
         /// A copy with clamped values, so that summing other peers' reports cannot overflow.
         var bounded: RedisClients {
-            func bounded(_ value: Int) -> Int { min(max(0, value), 1 << 40) }
-            return RedisClients(
-                clients: bounded(clients), clientsMax: bounded(clientsMax), commandsPerSecond: min(max(0, commandsPerSecond), 1e12),
-                refusedConnections: bounded(refusedConnections))
+            RedisClients(
+                clients: PeerStatus.bounded(clients), clientsMax: PeerStatus.bounded(clientsMax),
+                commandsPerSecond: min(max(0, commandsPerSecond), 1e12), refusedConnections: PeerStatus.bounded(refusedConnections))
         }
     }
 
@@ -191,8 +190,7 @@ extension PeerStatus {
         var status = self
         for path in [
             \.seconds, \.digestSeconds, \.ownedSlots, \.unsettled, \.owed, \.dirty, \.silent, \.storeBytes, \.storeLimit, \.entries,
-            \.nearEntries,
-            \.connections, \.loadersRunning, \.cachesLeftOut,
+            \.nearEntries, \.connections, \.loadersRunning, \.cachesLeftOut,
         ] as [WritableKeyPath<PeerStatus, Int>] { status[keyPath: path] = Self.bounded(status[keyPath: path]) }
         status.plainConnections = plainConnections.map(Self.bounded)
         status.regions = regions.map { Array($0.prefix(Self.regionsMax)) }
