@@ -47,16 +47,14 @@ package final class Engine: Sendable {
         callers = RemoteCallers(cluster: cluster, caches: caches)
         updater = PlacementUpdater(
             cluster: cluster, caches: caches, replicator: replicator, coherence: coherence, writes: writes,
-            pendingRemovals: pendingRemovals,
-            lostOwners: lostOwners, plugins: plugins)
+            pendingRemovals: pendingRemovals, lostOwners: lostOwners, plugins: plugins)
     }
 
     package func makeCache(_ definition: CacheDefinition) -> UntypedCache {
         UntypedCache(
             definition, cluster: cluster, store: store, coherence: coherence, replicator: replicator, writes: writes,
             pendingRemovals: pendingRemovals, links: links, tagForwarder: tagForwarder, loaders: loaders, loadsMax: loadsMax,
-            hotKeys: hotKeys,
-            lostOwners: lostOwners)
+            hotKeys: hotKeys, lostOwners: lostOwners)
     }
 
     package func makeRequestHandler() -> any PeerRequestHandler {

@@ -119,13 +119,8 @@ package struct Outbox: Sendable {
 
     /// Registers a waiter to be called once all queued changes to the key are acknowledged. Returns `false` if none is pending.
     package mutating func wait(for key: OwnedKey, _ waiter: @escaping Waiter) -> Bool {
-        if changes[key] != nil {
-            changes[key]?.waiters.append(waiter)
-        } else if clears[key.cache] != nil {
-            clears[key.cache]?.waiters.append(waiter)
-        } else {
-            return false
-        }
+        guard changes[key] != nil else { return wait(for: key.cache, waiter) }
+        changes[key]?.waiters.append(waiter)
         return true
     }
 

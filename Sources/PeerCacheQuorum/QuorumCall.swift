@@ -44,8 +44,7 @@ final class QuorumCall: Sendable {
 
     /// - Parameter deadline: The deadline of the attempt, in monotonic nanoseconds.
     init(_ strict: StrictCache, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: Int64) {
-        (self.strict, self.key) = (strict, key)
-        (self.placement, self.voters, self.deadline) = (placement, voters, deadline)
+        (self.strict, self.key, self.placement, self.voters, self.deadline) = (strict, key, placement, voters, deadline)
         state = Lock(State(work: work))
     }
 
@@ -64,12 +63,7 @@ final class QuorumCall: Sendable {
         }
     }
 
-    private var stamp: Stamp? {
-        state.withLock { state in
-            if case .write(let write, _) = state.work { return write.stamp }
-            return nil
-        }
-    }
+    private var stamp: Stamp? { if case .write(let write, _) = state.withLock({ $0.work }) { write.stamp } else { nil } }
 
     private var isRead: Bool { state.withLock { if case .read = $0.work { true } else { false } } }
 

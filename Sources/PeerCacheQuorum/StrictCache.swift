@@ -132,15 +132,11 @@ struct StrictCache: Consistency, KeyHolder {
     /// Reads a key, retrying until a quorum has responded.
     /// - Parameter answersMin: The number of voters that must respond before the read can report a miss.
     /// - Returns: `nil` if no quorum was reached before the deadline.
-    private func readByQuorum(
-        _ key: HashedKey, answersMin: Int
-    ) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
+    private func readByQuorum(_ key: HashedKey, answersMin: Int) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
         let deadline = quorumDeadline
         return try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters in
             let read = QuorumRead(scheme, voters: voters.count, responsesMin: answersMin)
-            let outcome = await QuorumCall(
-                self, key, .read(read), voters: voters, placement: routing.digest, deadline: deadline
-            ).run()
+            let outcome = await QuorumCall(self, key, .read(read), voters: voters, placement: routing.digest, deadline: deadline).run()
             return switch outcome {
             case .hit, .miss: (outcome, routing.digest)
             case .cancelled: throw CancellationError()
@@ -242,14 +238,9 @@ struct StrictCache: Consistency, KeyHolder {
     /// Handles this peer's own quorum read as a voter. Returns `nil` if this peer does not vote on the slot.
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
         guard votes.contains(key.slot, placement: placement) else { return nil }
-        var known: VoterState
-        if withValue, let found = cache.storedValue(key) {
-            known = VoterState(
-                .init(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found)), found: found)
-        } else {
-            known = VoterState(key.withView { self.localState($0) }, found: nil)
-        }
-        return votes.contains(key.slot, placement: placement) ? known : nil
+        let found = withValue ? cache.storedValue(key) : nil
+        let state = found.flatMap { VoterState(.value($0), cache) } ?? VoterState(key.withView(localState), found: nil)
+        return votes.contains(key.slot, placement: placement) ? state : nil
     }
 
     /// Handles this peer's own quorum write as a voter. Returns `nil` if the write does not count as a vote.

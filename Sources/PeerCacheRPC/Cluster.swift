@@ -23,13 +23,11 @@ package final class Cluster: Sendable {
 
     package init(
         name: String, me: PeerID, isObserver: Bool, requestTimeout: Duration, valueBytesMax: Int, valueLimitDescription: String,
-        clock: ClusterClock,
-        logger: Logger
+        clock: ClusterClock, logger: Logger
     ) {
         (self.name, self.isObserver, self.requestTimeout, self.clock, self.logger) = (name, isObserver, requestTimeout, clock, logger)
-        (self.valueBytesMax, self.valueLimitDescription, defaultTimeout) = (
-            valueBytesMax, valueLimitDescription, RequestTimeout(requestTimeout)
-        )
+        (self.valueBytesMax, self.valueLimitDescription) = (valueBytesMax, valueLimitDescription)
+        defaultTimeout = RequestTimeout(requestTimeout)
         lifecycle = PeerLifecycle(changes: changes, startTimeout: requestTimeout, logger: logger)
         directory = ConnectionDirectory(changes: changes)
         table = RoutingTable(Routing(placement: .empty, me: me, view: nil), changes: changes)
@@ -46,9 +44,7 @@ package final class Cluster: Sendable {
     package var notOwner: Response { .notOwner(placement: routing.digest) }
 
     /// Whether a member of the cluster still runs commit a5176cb.
-    package var hasLegacyTagMembers: Bool {
-        routing.view?.members.contains { $0.status.isPresent && $0.record.hasLegacyTags } ?? false
-    }
+    package var hasLegacyTagMembers: Bool { routing.view?.members.contains { $0.status.isPresent && $0.record.hasLegacyTags } ?? false }
 
     /// Asks a peer for its member list.
     package func synchronize(with peer: PeerID) { lifecycle.transport?.synchronize(with: peer) }

@@ -168,8 +168,7 @@ package final class PeerLifecycle: Sendable {
                 guard await changes.wait(until: waitDeadline, for: { !isAboutToStart }) else {
                     try Task.checkCancellation()
                     warnIfIdle()
-                    throw EngineError(
-                        .notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
+                    throw EngineError(.notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
                 }
             }
         }

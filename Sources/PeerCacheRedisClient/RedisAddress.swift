@@ -74,7 +74,6 @@ package struct RedisAddress: Sendable, Hashable {
         InvalidRedisURL(description: "the URL \(reason); the format is redis://user:password@host:6379/0")
     }
 
-    /// Decodes percent escapes.
     private static func percentDecoded(_ text: Substring) throws(InvalidRedisURL) -> String {
         var bytes: [UInt8] = [], rest = text.utf8[...]
         while let byte = rest.popFirst() {

@@ -89,8 +89,7 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
             }
             for waiter in done { waiter.continuation.resume(returning: waiter.replies) }
         } catch {
-            fail(error)
-            context.close(promise: nil)
+            errorCaught(context: context, error: error)
         }
     }
 
@@ -119,10 +118,7 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
     }
 
     private func fail(_ error: any Error) {
-        let waiters = state.withLock { state in
-            defer { state = State(isClosed: true) }
-            return state.waiters
-        }
+        let waiters = state.withLock { exchange(&$0, with: State(isClosed: true)).waiters }
         for waiter in waiters { waiter.continuation.resume(throwing: error) }
     }
 }

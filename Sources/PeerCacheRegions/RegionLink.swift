@@ -98,8 +98,7 @@ package final class RegionLink: Sendable {
                     running.cancel()
                 }
             } catch {
-                logger.warning(
-                    "Link to remote region failed; restarting it", metadata: [LogKey.error.rawValue: "\(error)"])
+                logger.warning("Link to remote region failed; restarting it", metadata: [LogKey.error.rawValue: "\(error)"])
             }
             state.withLock { $0.observer = nil }
             try? await ClusterClock.sleep(for: .seconds(1))

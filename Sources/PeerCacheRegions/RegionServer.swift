@@ -13,9 +13,8 @@ package struct RegionServer: Plugin {
     package init(
         cluster: Cluster, caches: CacheRegistry, callers: RemoteCallers, store: ByteStore, coherence: NearCoherence, regions: Regions?
     ) {
-        (self.cluster, self.caches, self.callers, self.store, self.coherence, self.regions) = (
-            cluster, caches, callers, store, coherence, regions
-        )
+        (self.cluster, self.caches, self.callers) = (cluster, caches, callers)
+        (self.store, self.coherence, self.regions) = (store, coherence, regions)
     }
 
     package func handleRequest(_ message: IncomingMessage) -> Bool {
@@ -34,9 +33,7 @@ package struct RegionServer: Plugin {
     private func invalidate(_ request: CacheRequest, keeping valueDigest: UInt64, seen: Stamp) {
         let cache = request.cache, key = request.key, reply = request.reply
         guard crossesRegions(cache) else { return reply.send(.ok) }
-        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else {
-            return reply.send(cluster.notOwner)
-        }
+        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else { return reply.send(cluster.notOwner) }
         let content = Content(request.message.content), wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
             if valueDigest != 0, cache.storedValue(key).map(digest) == valueDigest {
@@ -50,8 +47,7 @@ package struct RegionServer: Plugin {
             var write = KeyOwner.Write(content: .tombstone())
             write.isFromRegion = true
             if seen > .zero { (write.content, write.versionedValue) = (content, VersionedValue(found: nil, latestKnownStamp: seen)) }
-            let stored = try? await cache.owner.write(write, to: key)
-            guard let stored else { return reply.send(.timedOut()) }
+            guard let stored = try? await cache.owner.write(write, to: key) else { return reply.send(.timedOut()) }
             switch stored.status {
             case .notOwner: reply.send(cluster.notOwner)
             case .overtaken: reply.reject(.overtaken)
@@ -73,8 +69,8 @@ package struct RegionServer: Plugin {
     private func invalidateBuckets(_ request: IncomingMessage, under placement: UInt64) {
         let reply = request.reply
         guard let buckets = BucketSet(request.body) else { return reply.reject(.malformed) }
-        let now = cluster.routing.digest
-        guard placement == now else { return reply.send(.notOwner(placement: now)) }
+        let current = cluster.routing.digest
+        guard placement == current else { return reply.send(.notOwner(placement: current)) }
         callers.start(reply) {
             await drop(buckets)
             // If the placement has changed, a new member may have fetched these buckets before they were dropped.

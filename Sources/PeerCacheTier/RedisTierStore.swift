@@ -53,13 +53,7 @@ package final class RedisTierStore: TierBackend {
         }
     }
 
-    private func replace(with connections: Connections?) {
-        let old = self.connections.withLock { old in
-            defer { old = connections }
-            return old
-        }
-        old?.close()
-    }
+    private func replace(with connections: Connections?) { self.connections.withLock { exchange(&$0, with: connections) }?.close() }
 
     private func connected() throws -> Connections {
         guard let connections = connections.withLock({ $0 }) else { throw ChannelError.ioOnClosedChannel }
@@ -197,8 +191,7 @@ package final class RedisTierStore: TierBackend {
             return true
         }
         if shouldWarn {
-            logger.warning(
-                "Tier server is out of memory; set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
+            logger.warning("Tier server is out of memory; set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
         }
     }
 

@@ -8,10 +8,7 @@ extension Tier {
     /// Resends the recent entries of slots that this peer has taken over, because their previous owner may have died before sending them.
     func resendAfterTakeover() {
         let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
-        let (old, outage) = state.withLock { state in
-            defer { state.routing = routing }
-            return (state.routing, state.link.outage(at: now))
-        }
+        let (old, outage) = state.withLock { (exchange(&$0.routing, with: routing), $0.link.outage(at: now)) }
         guard let old, old.digest != routing.digest, !old.placement.isEmpty, routing.myIndex != nil else { return }
         // Go back to the start of the last outage that this peer saw, plus ten seconds for writes that were still in flight.
         let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds

@@ -140,8 +140,7 @@ extension Tier {
             return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
         }
         let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
-        let content = TierRecord.Content.value(
-            Array(found.bytes.readableBytesView), end: end, types: cache.typeFingerprint, state: state)
+        let content = TierRecord.Content.value(Array(found.bytes.readableBytesView), end: end, types: cache.typeFingerprint, state: state)
         let lifetime = found.ttl.map { min($0, keepFor) } ?? keepFor
         return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }
@@ -168,9 +167,7 @@ extension Tier {
         let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
             guard let storedRecord = value.flatMap(TierRecord.init), storedRecord.stamp.milliseconds > now,
                 var record = TierRecord(entry.value)
-            else {
-                return nil
-            }
+            else { return nil }
             record.stamp = storedRecord.stamp.successor
             return (key: entry.key, value: record.bytes, lifetime: entry.lifetime)
         }

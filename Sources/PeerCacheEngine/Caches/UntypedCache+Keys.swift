@@ -24,9 +24,7 @@ extension UntypedCache {
         // In strict caches no single peer knows all keys of a slot.
         let first = WireListing(next: cursor, slots: scheme == nil ? SlotSet() : SlotSet(Slot.all))
         guard let listings = try await queryMembers(first, routing, deadline, maxUnresponsive: scheme.map { $0.copies - $0.readFrom } ?? 0)
-        else {
-            return nil
-        }
+        else { return nil }
         var page = Page(cursor)
         for listing in listings { page.add(listing, secret) }
         let incomplete = page.incompleteSlots
@@ -35,9 +33,7 @@ extension UntypedCache {
             // therefore find every key: the old replica lists it in the first pass, or the new replica in the second.
             for _ in 0..<2 {
                 guard let more = try await queryMembers(WireListing(next: cursor, slots: incomplete), routing, deadline, maxUnresponsive: 0)
-                else {
-                    return nil
-                }
+                else { return nil }
                 for listing in more { page.add(listing, secret, counts: false) }
             }
         }
@@ -53,11 +49,8 @@ extension UntypedCache {
         }
         if !open.isEmpty {
             let candidates = open
-            for (position, isCached) in try await loadMany(
-                count: candidates.count, { try await self.consistency.readCached(candidates[$0]) != nil })
-            where isCached {
-                keys.append(candidates[position].bytes)
-            }
+            let results = try await loadMany(count: candidates.count) { try await self.consistency.readCached(candidates[$0]) != nil }
+            for (position, isCached) in results where isCached { keys.append(candidates[position].bytes) }
         }
         return (keys, end)
     }

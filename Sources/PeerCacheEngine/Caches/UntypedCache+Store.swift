@@ -48,8 +48,7 @@ extension UntypedCache {
             bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { target in
                 let now = cluster.clock.tick()
                 result = key.withView {
-                    store.copy(
-                        id(key.hash), $0.bytes.bytes, into: target, now: orExpired ? now : freshness(at: now), withTags: true)
+                    store.copy(id(key.hash), $0.bytes.bytes, into: target, now: orExpired ? now : freshness(at: now), withTags: true)
                 }
                 return if case .hit(let info) = result { info.tagBytes + info.valueBytes } else { 0 }
             }
@@ -109,13 +108,10 @@ extension UntypedCache {
     }
 
     /// Stores a value from another replica under its original stamp. Returns `false` if this peer has or had a newer entry.
-    @discardableResult
-    func applyReplicated(_ found: FoundValue, as key: HashedKey) -> Bool { applyReplicated(found, as: key, ttl: ttl(of: found)) }
-
     /// - Parameter ttl: The value's TTL, measured from its stamp.
     @discardableResult
     func applyReplicated(_ found: FoundValue, as key: HashedKey, ttl: Duration?) -> Bool {
-        return key.withView { key in
+        key.withView { key in
             Content.value(found.bytes, ttl: ttl, isFill: false, tags: found.tags).withView { apply($0, to: key, stamp: found.stamp) }
         } == .stored
     }

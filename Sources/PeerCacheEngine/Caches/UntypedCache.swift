@@ -64,9 +64,8 @@ package final class UntypedCache: Sendable {
 
     init(
         _ definition: CacheDefinition, cluster: Cluster, store: ByteStore, coherence: NearCoherence, replicator: Replicator,
-        writes: WriteTracking,
-        pendingRemovals: PendingRemovals, links: CacheLinks, tagForwarder: TagRemovalForwarder, loaders: TaskOwner, loadsMax: Int,
-        hotKeys: HotKeys, lostOwners: LostSlotTracker
+        writes: WriteTracking, pendingRemovals: PendingRemovals, links: CacheLinks, tagForwarder: TagRemovalForwarder, loaders: TaskOwner,
+        loadsMax: Int, hotKeys: HotKeys, lostOwners: LostSlotTracker
     ) {
         (self.cluster, self.store, near, self.coherence, self.replicator) = (cluster, store, coherence.near, coherence, replicator)
         (self.writes, self.pendingRemovals, self.links, self.tagForwarder) = (writes, pendingRemovals, links, tagForwarder)
@@ -187,8 +186,7 @@ extension UntypedCache {
     package func prepare(_ key: [UInt8]) async throws -> Int64 {
         let deadline = try await prepare()
         guard key.count <= WireLimits.keyBytesMax else {
-            throw EngineError(
-                .keyTooLong, "Cache \"\(name)\": the key has \(key.count) bytes; the limit is \(WireLimits.keyBytesMax).")
+            throw EngineError(.keyTooLong, "Cache \"\(name)\": the key has \(key.count) bytes; the limit is \(WireLimits.keyBytesMax).")
         }
         return deadline
     }

@@ -17,13 +17,11 @@ extension UntypedCache {
     /// - Parameters:
     ///   - orExpired: Whether to accept an expired value that is being kept for `staleFor`.
     ///   - onlyIfSmall: Whether a value that would be sent in chunks counts as absent.
-    package func fetch(_ key: HashedKey, from replica: PeerID, timeout: RequestTimeout, orExpired: Bool = false, onlyIfSmall: Bool = false)
-        async
-        -> Fetched
-    {
-        switch await cluster.call(
-            replica, message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes), timeout: timeout)
-        {
+    package func fetch(
+        _ key: HashedKey, from replica: PeerID, timeout: RequestTimeout, orExpired: Bool = false, onlyIfSmall: Bool = false
+    ) async -> Fetched {
+        let request = message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes)
+        return switch await cluster.call(replica, request, timeout: timeout) {
         case .value(let found, _, _) where cluster.clock.accepts(found.stamp): .found(found)
         case .absent(let known, _) where cluster.clock.accepts(known): .absent(known)
         case .noLoader, .rejected(.incompatible), .rejected(.valueTooLarge): .refused
@@ -52,8 +50,7 @@ extension UntypedCache {
                 .incompatibleCache, "Peer \(other) runs an older version of PeerCache that does not support this operation. Upgrade it.")
         case .rejected(.valueTooLarge): EngineError(.valueTooLarge, "Peer \(other) rejected the value as too large.")
         case .noLoader:
-            EngineError(
-                .incompatibleCache, "Peer \(other) has not registered cache \"\(name)\". Register the same caches on all peers.")
+            EngineError(.incompatibleCache, "Peer \(other) has not registered cache \"\(name)\". Register the same caches on all peers.")
         case .rejected(.shuttingDown): EngineError(.shuttingDown, "Peer \(other) is shutting down.")
         default: EngineError(.peerUnreachable, "Unexpected response from peer \(other): \(response.status.map { "\($0)" } ?? "none").")
         }

@@ -315,8 +315,8 @@ extension PrimaryBackupCache {
             cluster.logger.debug(
                 "Key owner is not responding", metadata: [LogKey.peer.rawValue: "\(unresponsive)", LogKey.cache.rawValue: "\(cache.name)"])
         }
-        let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes),
-            owner = unresponsive ?? routing.owner(key.hash)
+        let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes)
+        let owner = unresponsive ?? routing.owner(key.hash)
         for replica in routing.replicas(key.hash, copies: cache.options.copies) where replica != unresponsive {
             var found: FoundValue?
             if replica == routing.me {
@@ -405,9 +405,7 @@ extension PrimaryBackupCache {
     }
 
     /// - Parameter mayHaveWritten: Whether the unanswered request was one that modifies the key.
-    package func unanswered<Result>(
-        _ response: Response, by owner: PeerID, mayHaveWritten: Bool
-    ) throws -> KeyClient.Attempt<Result> {
+    package func unanswered<Result>(_ response: Response, by owner: PeerID, mayHaveWritten: Bool) throws -> KeyClient.Attempt<Result> {
         let reason = try unansweredReason(response, of: owner), mayHaveWritten = mayHaveWritten && reason != .unreachable
         let failure: PeerCallError? = if case .unanswered(let failure) = response { failure } else { nil }
         guard !cluster.tasks.isStopped else {

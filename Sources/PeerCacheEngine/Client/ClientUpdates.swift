@@ -94,10 +94,8 @@ extension PrimaryBackupCache {
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> KeyClient.Attempt<Result> {
         let versioned: VersionedValue
-        switch await cluster.call(
-            owner, cache.message(.readForUpdate(isReadOnly: false, wantsUpdateLock: wantsUpdateLock), key: key.bytes),
-            timeout: RequestTimeout(deadline))
-        {
+        let message = cache.message(.readForUpdate(isReadOnly: false, wantsUpdateLock: wantsUpdateLock), key: key.bytes)
+        switch await cluster.call(owner, message, timeout: RequestTimeout(deadline)) {
         case .versionedValue(let seen): versioned = seen
         case .rejected(.overtaken): return conflict()
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), notServingError)

@@ -138,10 +138,9 @@ extension UntypedCache {
     }
 
     /// Writes keys that another peer owns. The requests are sequential, because sending all at once would fill the connection's queue.
-    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: RequestTimeout)
-        async
-        -> [UnwrittenPair]
-    {
+    private func send(
+        _ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: RequestTimeout
+    ) async -> [UnwrittenPair] {
         let isRemoval = pairs[0].value == nil
         var rest = indices[...], left: [UnwrittenPair] = []
         while !rest.isEmpty {

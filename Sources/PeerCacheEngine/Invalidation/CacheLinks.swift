@@ -20,9 +20,7 @@ package final class CacheLinks: Sendable {
     private let caches: CacheRegistry
     private let pendingRemovals: PendingRemovals
 
-    init(caches: CacheRegistry, pendingRemovals: PendingRemovals) {
-        (self.caches, self.pendingRemovals) = (caches, pendingRemovals)
-    }
+    init(caches: CacheRegistry, pendingRemovals: PendingRemovals) { (self.caches, self.pendingRemovals) = (caches, pendingRemovals) }
 
     package func add(_ name: String, replaces replacedName: String) {
         state.withLock { if $0.links[name]?.replacedName != replacedName { $0.links[name] = Link(replacedName: replacedName) } }
@@ -47,8 +45,7 @@ package final class CacheLinks: Sendable {
     /// If this process invalidated entries in one cache before the link was active, the other cache missed that and is emptied once.
     func activateLinks() {
         for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
-            guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil
-            else { continue }
+            guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil else { continue }
             let invalidated = state.withLock { state -> Set<CacheIndex> in
                 guard state.links[name]?.isActive == false else { return [] }
                 state.links[name]?.isActive = true

@@ -37,8 +37,7 @@ struct ClusterRemoval: Sendable {
     /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
     func run(repeating earlier: Stamp? = nil) async throws -> Stamp {
         if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).noOwnerError }
-        var hasAllClocks = true
-        if earlier == nil { hasAllClocks = await readClocks() }
+        let hasAllClocks = earlier == nil ? await readClocks() : true
         var rounds = RemovalRounds(stamp: earlier ?? cluster.mint(above: .zero), hasAllClocks: hasAllClocks)
         while true {
             let attempt = makeAttempt(stamp: rounds.stamp, deadline: deadline)

@@ -50,8 +50,7 @@ package final class PendingRemovals: Sendable {
     private let lease: LeaseKeeper
 
     init(cluster: Cluster, caches: CacheRegistry, lease: LeaseKeeper, bytesMax: Int) {
-        (self.cluster, self.caches, self.lease) = (cluster, caches, lease)
-        self.bytesMax = bytesMax
+        (self.cluster, self.caches, self.lease, self.bytesMax) = (cluster, caches, lease, bytesMax)
     }
 
     /// Whether no removal is pending. This costs one atomic load.
@@ -104,9 +103,7 @@ package final class PendingRemovals: Sendable {
         state.bytes += item.cost
     }
 
-    private func drop(_ item: Item, _ state: inout State) {
-        if state.items.removeValue(forKey: item) != nil { state.bytes -= item.cost }
-    }
+    private func drop(_ item: Item, _ state: inout State) { if state.items.removeValue(forKey: item) != nil { state.bytes -= item.cost } }
 
     /// The latest sequence number. Read it before a write, and pass it to ``discard(_:of:upTo:)`` afterwards.
     var sequenceNumber: UInt64 { last.load(ordering: .relaxed) }

@@ -9,18 +9,10 @@ package final class RecentInvalidations: Sendable {
         package var placement: UInt64 = 0
     }
 
-    private final class Hashes: @unchecked Sendable {  // unchecked: the pointer never changes, and the words are atomic
-        let words = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: RecentInvalidations.slotCount)
-
-        init() { for slot in 0..<RecentInvalidations.slotCount { (words + slot).initialize(to: Atomic(0)) } }
-
-        deinit { words.deallocate() }
-    }
-
     private static let slotCount = 1024
 
     /// The key hash in each slot. It is written under the lock, and lets a read of any other key skip the lock.
-    private let hashes = Hashes()
+    private let hashes = AtomicWords(count: RecentInvalidations.slotCount)
     private let entries = Lock([Entry](repeating: Entry(), count: RecentInvalidations.slotCount))
 
     package func record(_ hash: UInt64, _ entry: Entry) {
@@ -29,15 +21,15 @@ package final class RecentInvalidations: Sendable {
             // Never lower an entry's stamp, because `loadFence` must also cover the keys that were overwritten at this position.
             guard entry.stamp > entries[slot].stamp else { return }
             entries[slot] = entry
-            hashes.words[slot].store(hash, ordering: .releasing)
+            hashes.base[slot].store(hash, ordering: .releasing)
         }
     }
 
     /// The latest invalidation of a key, if the table still has it.
     package func entry(for hash: UInt64) -> Entry? {
         let slot = Self.slot(hash)
-        guard hashes.words[slot].load(ordering: .acquiring) == hash else { return nil }
-        return entries.withLock { hashes.words[slot].load(ordering: .relaxed) == hash ? $0[slot] : nil }
+        guard hashes.base[slot].load(ordering: .acquiring) == hash else { return nil }
+        return entries.withLock { hashes.base[slot].load(ordering: .relaxed) == hash ? $0[slot] : nil }
     }
 
     /// Returns an upper bound on the stamps of the key's invalidations. A read must not share a local load whose start stamp is lower.

@@ -56,9 +56,7 @@ package final class NearCoherence: Sendable {
     /// The sequence of invalidations received from each owner.
     private let receivedSequences = Lock<[PeerID: InvalidationSequence]>([:])
 
-    init(
-        near: NearStore, cluster: Cluster, bytesMax: Int
-    ) {
+    init(near: NearStore, cluster: Cluster, bytesMax: Int) {
         (self.near, directory, table, clock, counters) = (near, cluster.directory, cluster.table, cluster.clock, cluster.counters)
         parts = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
@@ -173,13 +171,12 @@ package final class NearCoherence: Sendable {
     package func tick() {
         if isRepaired.exchange(false, ordering: .relaxed) { invalidateAll() }
         let view = table.routing.view
+        func isGone(_ peer: PeerID) -> Bool { view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil }
         let lagging = receivers.withLock { receivers in
             let lagging = receivers.byPeer.values.filter {
                 $0.hasMissedInvalidation.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil
             }
-            for peer in receivers.byPeer.keys where view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil {
-                receivers.byPeer[peer] = nil
-            }
+            for peer in receivers.byPeer.keys where isGone(peer) { receivers.byPeer[peer] = nil }
             return lagging
         }
         for receiver in lagging {
@@ -187,9 +184,7 @@ package final class NearCoherence: Sendable {
             send(receiver, .everything)
         }
         receivedSequences.withLock { sequences in
-            for owner in sequences.keys where view?.member(owner)?.status.isPresent != true && directory.connection(to: owner) == nil {
-                sequences[owner] = nil
-            }
+            for owner in sequences.keys where isGone(owner) { sequences[owner] = nil }
         }
     }
 }

@@ -79,7 +79,5 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
 
     @usableFromInline
     @inline(never)
-    package func leave(_ hit: Hit) {
-        store._withUnsafeGuaranteedRef { $0.leave(hit.object, line: hit.line) }
-    }
+    package func leave(_ hit: Hit) { store._withUnsafeGuaranteedRef { $0.leave(hit.object, line: hit.line) } }
 }

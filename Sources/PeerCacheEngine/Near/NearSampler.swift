@@ -24,12 +24,7 @@ final class NearSampler: Sendable {
         _ = waiting.withLockIfAvailable { if $0.count < Self.waitingMax { $0.append(sample) } }
     }
 
-    func take() -> [Sample] {
-        waiting.withLock { waiting in
-            defer { waiting = [] }
-            return waiting
-        }
-    }
+    func take() -> [Sample] { waiting.withLock { exchange(&$0, with: []) } }
 }
 
 extension UntypedCache {

@@ -136,9 +136,7 @@ package struct KeyOwner: KeyHolder {
                     // Skip a value with an outdated source version. It is never replicated, so no eviction watermark is needed to block it.
                     let version = cache.store.sourceVersion(value, cache.index)
                     guard version == 0 || cache.store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
-                    else {
-                        return .superseded
-                    }
+                    else { return .superseded }
                 }
                 return cache.apply(content, to: key, stamp: lease.stamp)
             }

@@ -26,10 +26,8 @@ extension KeyOwner {
         _ request: CacheRequest, after versioned: VersionedValue, preserving preserved: UpdateAction.PreservedAttributes
     ) {
         let key = request.key, reply = request.reply, callers = request.callers
-        guard
-            let content = inheritAttributes(
-                Content(request.message.content), preserving: preserved, of: request.view, seen: versioned.latestKnownStamp)
-        else {
+        let received = Content(request.message.content)
+        guard let content = inheritAttributes(received, preserving: preserved, of: request.view, seen: versioned.latestKnownStamp) else {
             cache.updateQueue.release(key.bytes, versioned.updateLock)
             return reply.reject(.overtaken)
         }

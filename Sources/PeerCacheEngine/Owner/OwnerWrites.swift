@@ -10,10 +10,8 @@ extension KeyOwner {
 
     func serveRemoval(_ request: CacheRequest, olderThan stamp: Stamp) {
         guard cluster.clock.accepts(stamp) else { return request.reply.reject(.clockSkew) }
-        serve(
-            Write(content: .tombstone(), deadlineMilliseconds: request.message.writeLimit, olderThan: stamp), to: request.key,
-            request.reply, request.callers
-        )
+        let write = Write(content: .tombstone(), deadlineMilliseconds: request.message.writeLimit, olderThan: stamp)
+        serve(write, to: request.key, request.reply, request.callers)
     }
 
     func serve(_ write: Write, to key: HashedKey, usesNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
@@ -58,9 +56,8 @@ extension KeyOwner {
             content: Content, deadlineMilliseconds: UInt64? = nil, start: Stamp = .zero, versionedValue: VersionedValue? = nil,
             olderThan: Stamp? = nil
         ) {
-            (self.content, self.deadlineMilliseconds, self.start, self.versionedValue, self.olderThan) = (
-                content, deadlineMilliseconds, start, versionedValue, olderThan
-            )
+            (self.content, self.deadlineMilliseconds, self.start) = (content, deadlineMilliseconds, start)
+            (self.versionedValue, self.olderThan) = (versionedValue, olderThan)
         }
     }
 
@@ -109,10 +106,8 @@ extension KeyOwner {
                 if let bufferIndex { cache.writes.copies.willSend(bufferIndex, key.hash, to: stored.others) }
                 if write.deadlineMilliseconds == nil { cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me) }
             }
-            guard
-                OwnerWrite.mayAcknowledge(
-                    storedIn: generation, current: cache.replicator.lease.generation, holdsLease: cache.replicator.lease.isHeld)
-            else {
+            let lease = cache.replicator.lease
+            guard OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld) else {
                 throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
             }
         }

@@ -29,9 +29,7 @@ package final class PlacementGate: Sendable {
     private let clock: ClusterClock
     private let caches: CacheRegistry
 
-    init(clock: ClusterClock, caches: CacheRegistry) {
-        (self.clock, self.caches) = (clock, caches)
-    }
+    init(clock: ClusterClock, caches: CacheRegistry) { (self.clock, self.caches) = (clock, caches) }
 
     /// Check this after taking a lock. Then either the caller sees the closed gate, or ``pass(_:)`` sees the lock.
     package var isClosed: Bool { state.withLock { $0.isClosed } }

@@ -6,9 +6,7 @@ package final class ReplicationTracker: Sendable {
     private let cluster: Cluster
     private let replicator: Replicator
 
-    init(cluster: Cluster, replicator: Replicator) {
-        (self.cluster, self.replicator) = (cluster, replicator)
-    }
+    init(cluster: Cluster, replicator: Replicator) { (self.cluster, self.replicator) = (cluster, replicator) }
 
     /// The clock reading up to which all of this peer's writes have been replicated.
     var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }

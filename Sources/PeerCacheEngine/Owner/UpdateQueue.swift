@@ -159,10 +159,7 @@ package final class UpdateQueue: Sendable {
 
     /// Resumes all waiters without granting them a lock.
     package func stop() {
-        let waiting = update { state in
-            defer { state = State(isStopped: true) }
-            return state.queues.values.flatMap(\.waiting)
-        }
+        let waiting = update { exchange(&$0, with: State(isStopped: true)).queues.values.flatMap(\.waiting) }
         for waiter in waiting { waiter.continuation.resume(returning: 0) }
     }
 

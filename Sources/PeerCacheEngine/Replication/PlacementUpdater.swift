@@ -20,9 +20,8 @@ package final class PlacementUpdater: Sendable {
         cluster: Cluster, caches: CacheRegistry, replicator: Replicator, coherence: NearCoherence, writes: WriteTracking,
         pendingRemovals: PendingRemovals, lostOwners: LostSlotTracker, plugins: Plugins
     ) {
-        (self.cluster, self.caches, self.replicator, self.coherence, self.writes, self.pendingRemovals, self.lostOwners, self.plugins) = (
-            cluster, caches, replicator, coherence, writes, pendingRemovals, lostOwners, plugins
-        )
+        (self.cluster, self.caches, self.replicator, self.coherence) = (cluster, caches, replicator, coherence)
+        (self.writes, self.pendingRemovals, self.lostOwners, self.plugins) = (writes, pendingRemovals, lostOwners, plugins)
     }
 
     private func placement(of view: MembershipView) -> Placement? {

@@ -114,7 +114,7 @@ extension Replicator {
         var hasSkippedVote = false
         let result = body { slot in
             let isVoting = votes.contains { $0.contains(slot, placement: digest) }
-            let isComparable = self.isComparable(slot, isVoting: isVoting)
+            let isComparable = self.state.withLock { $0.machine.isComparable(slot, isVoting: isVoting) }
             if isVoting, !isComparable { hasSkippedVote = true }
             return isComparable
         }

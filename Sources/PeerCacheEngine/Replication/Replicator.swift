@@ -48,8 +48,6 @@ package final class Replicator: Sendable {
     /// Whether this peer has a copy of the slot for its primary-backup caches. Takes no lock.
     func hasReplica(_ slot: Slot) -> Bool { replicaFlags[slot] != 0 }
 
-    func isComparable(_ slot: Slot, isVoting: Bool) -> Bool { state.withLock { $0.machine.isComparable(slot, isVoting: isVoting) } }
-
     /// The numbers of slots that have to be transferred, that are kept for a new owner, and in which a replica has missed a write.
     package var counts: (unsettled: Int, owed: Int, dirty: Int) {
         state.withLock { state in
@@ -189,9 +187,7 @@ package final class Replicator: Sendable {
 
     /// Discards a slot's entries for the selected caches, and frees the slot if neither primary-backup nor strict caches still need it.
     package func discard(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
-        guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
-            return store.release(slot)
-        }
+        guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else { return store.release(slot) }
         let droppedCaches = Set(caches.all.filter(shouldDrop).map(\.index))  // Used only for lookups.
         if !droppedCaches.isEmpty { store.release(slot) { droppedCaches.contains($0) } }
     }
@@ -216,9 +212,7 @@ package final class Replicator: Sendable {
     package func isServing(_ hash: UInt64) -> Bool { access(to: hash).isServing }
 
     /// Like ``isServing(_:)``, with the shorter lease that applies to writes.
-    func acceptsWrites(_ hash: UInt64) -> Bool {
-        SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing
-    }
+    func acceptsWrites(_ hash: UInt64) -> Bool { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing }
 
     /// Like ``isServing(_:)``, for a request that will be retried. If this peer is still taking the slot over, it fetches that slot next.
     package func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {

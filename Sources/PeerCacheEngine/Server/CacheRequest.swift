@@ -34,7 +34,7 @@ package struct CacheRequest {
             if refreshes, cache.isRefreshDue(hash, info) { due = info.stamp }
             guard content.byteCount == info.valueBytes + (withTags ? info.tagBytes : 0) else { return largeBytes = info.valueBytes }
             content.withUnsafeBytes { bytes in
-                let (tags, value) = withTags ? info.split(bytes) : (UnsafeRawBufferPointer(start: nil, count: 0), bytes)
+                let (tags, value) = withTags ? info.split(bytes) : (UnsafeRawBufferPointer.empty, bytes)
                 reply.send(borrowed: value, tags: tags, stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info), nearNumber: near)
             }
         }

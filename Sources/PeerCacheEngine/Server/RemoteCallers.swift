@@ -116,8 +116,7 @@ package final class RemoteCallers: Sendable {
         _ completion: @escaping SingleFlight.Waiter
     ) {
         let connection = ObjectIdentifier(reply.connection), request = reply.id
-        let entered = callers.withLock { $0[connection]?.enter(Load(cache: cache, waiter: 0), request) ?? nil }
-        guard let ticket = entered else { return completion(.refused) }
+        guard let ticket = enter(cache, for: reply) else { return completion(.refused) }
         let waiter = cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad) { result in
             let isRegistered = self.callers.withLock { callers in
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil

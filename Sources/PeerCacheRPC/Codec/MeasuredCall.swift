@@ -162,9 +162,8 @@ package enum CallKind: Int, CaseIterable, Sendable {
     init(_ kind: RequestKind) {
         self =
             switch kind {
-            case .get, .getMany, .inspect, .look, .keys, .status: .read
+            case .get, .getMany, .inspect, .look, .keys, .status, .validate: .read
             case .set, .setMany, .fill, .remove, .removeOlder, .change, .readClock, .clearCache, .removeTags, .introduce, .outdate: .write
-            case .validate: .read
             case .lock, .unlock: .write
             case .apply, .everywhere: .copy
             case .claim, .pull, .compare, .outdateBuckets, .owe, .renewLease, .noteReads: .move

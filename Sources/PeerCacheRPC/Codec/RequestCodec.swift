@@ -131,9 +131,7 @@ extension Request {
             case .get where has(.fallback): .getFromReplica(allowsExpired: has(.expired))
             case .get where has(.refresh): .refresh(above: wire.stamp)
             case .get:
-                .get(
-                    loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, usesNear: usesNear
-                )
+                .get(loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, usesNear: usesNear)
             case .getMany: .getMany(usesNear: usesNear)
             case .fill where !has(.failed): .endLease(wire.lease, replacing: wire.stamp, has(.unstored) ? .unstored : .loaded)
             case .fill: .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLarge : .abandoned)
@@ -169,8 +167,7 @@ extension Request {
             case .lock:
                 .lock(
                     token: wire.updateLock, waitMilliseconds: wire.ttlMilliseconds ?? 0, isReadOnly: has(.readOnly),
-                    wantsValues: has(.value),
-                    scheme: scheme)
+                    wantsValues: has(.value), scheme: scheme)
             case .unlock: .unlock(token: wire.updateLock)
             case .validate: .validate(since: wire.expectedStamp)
             case .outdate: .invalidateFromRegion(digest: wire.digest, expected: wire.expectedStamp)

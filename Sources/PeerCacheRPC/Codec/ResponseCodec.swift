@@ -112,7 +112,7 @@ package struct Reply: Sendable {
 
     /// Sends `value` or `values` straight from borrowed memory, so that a hit needs no copy. The bytes must fit one frame.
     package func send(
-        borrowed value: UnsafeRawBufferPointer, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), stamp: Stamp = .zero,
+        borrowed value: UnsafeRawBufferPointer, tags: UnsafeRawBufferPointer = .empty, stamp: Stamp = .zero,
         ttlMilliseconds: UInt64? = nil, nearNumber: UInt64
     ) {
         var wire = WireResponse(id: id, status: .ok)

@@ -39,6 +39,4 @@ package struct HistogramReading: Sendable {
     package var counts: [UInt64]
     /// The sum of all durations.
     package var nanoseconds: UInt64
-
-    package var count: UInt64 { counts.reduce(0, &+) }
 }

@@ -38,7 +38,7 @@ package enum Content: Sendable {
 
 /// A `Content` that borrows its bytes, for example from a request's frame.
 package enum ContentView {
-    case value(UnsafeRawBufferPointer, ttl: Duration?, WriteKind, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0))
+    case value(UnsafeRawBufferPointer, ttl: Duration?, WriteKind, tags: UnsafeRawBufferPointer = .empty)
     case tombstone(version: UInt64?)
     case absence(ttl: Duration)
 }
