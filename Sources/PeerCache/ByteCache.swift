@@ -83,9 +83,9 @@ package struct ByteCache: Sendable {
             var list = KeyList(count: keys.count, untyped.secret)
             let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             var values = [ByteBuffer?](repeating: nil, count: list.count), unresolved: [Int] = []
-            let answers = try await Deadline.limit(to: deadline) { try await untyped.readMany(list) }
-            for (position, answer) in answers.enumerated() {
-                switch answer {
+            let batchResults = try await Deadline.limit(to: deadline) { try await untyped.readMany(list) }
+            for (position, result) in batchResults.enumerated() {
+                switch result {
                 case .bytes(let bytes): values[position] = bytes
                 case .cacheable(let found): values[position] = found.found.bytes
                 case .absent: break
@@ -179,8 +179,8 @@ package struct ByteCache: Sendable {
     package func removeAll() async throws {
         let untyped = cache
         do {
-            let limit = try await untyped.prepare()
-            try await untyped.removeAll(until: min(limit, untyped.cluster.removalDeadline))
+            let callDeadline = try await untyped.prepare()
+            try await untyped.removeAll(until: min(callDeadline, untyped.cluster.removalDeadline))
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 

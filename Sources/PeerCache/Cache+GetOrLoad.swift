@@ -50,9 +50,9 @@ extension Cache {
 
         let loaded: Loaded<Value>, result: ErasedLoader.Result
         do {
-            let replaced = lease.old.flatMap { PreviousValue($0, codec) }
-            loaded = try await LoadContext(batcher: LoadContext.current?.batcher).run { try await load(replaced?.value) }
-            result = try ErasedLoader.Result(loaded, codec, untyped.tagNames, replacing: replaced)
+            let previous = lease.old.flatMap { PreviousValue($0, codec) }
+            loaded = try await LoadContext(batcher: LoadContext.current?.batcher).run { try await load(previous?.value) }
+            result = try ErasedLoader.Result(loaded, codec, untyped.tagNames, replacing: previous)
         } catch {
             if let stale = await untyped.end(lease, of: key, LoadLease.Outcome(error)), let value = value(of: stale, key, token: nil) {
                 return value

@@ -33,10 +33,10 @@ extension Cache {
         let start = Self.clock
         defer { recordGetManyDuration(since: start) }
         values.reserveCapacity(values.count + requested.count)
-        let (answers, deadline) = try await findMany(list)
+        let (results, deadline) = try await findMany(list)
         var unresolved: [Key] = [], absent: [Key] = []
-        for (key, answer) in zip(requested, answers) {
-            switch answer {
+        for (key, result) in zip(requested, results) {
+            switch result {
             case .bytes(let bytes):
                 if let value = try? codec.decode(bytes) { try put(value, for: key, into: &values) } else { unresolved.append(key) }
             case .cacheable(let found):
@@ -66,7 +66,7 @@ extension Cache {
 
     /// Reads the keys in bulk, and returns the result for each key and the deadline of the call.
     @usableFromInline
-    func findMany(_ keys: KeyList) async throws -> (answers: [BatchResult], deadline: Int64) {
+    func findMany(_ keys: KeyList) async throws -> (results: [BatchResult], deadline: Int64) {
         do {
             let deadline = untyped.readDeadline(keyCount: keys.count)
             try await untyped.prepare()

@@ -230,8 +230,8 @@ extension Cache {
     /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
     /// - Parameter start: The monotonic time at which the read began.
     func findWithoutMetrics(_ bytes: [UInt8], start: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
-        let limit = try await untyped.prepare(bytes), key = untyped.key(bytes), token = untyped.nearToken(key.hash)
-        guard let found = try await Deadline.limit(to: untyped.loader == nil ? limit : .max, { try await untyped.read(key) }) else {
+        let callDeadline = try await untyped.prepare(bytes), key = untyped.key(bytes), token = untyped.nearToken(key.hash)
+        guard let found = try await Deadline.limit(to: untyped.loader == nil ? callDeadline : .max, { try await untyped.read(key) }) else {
             return nil
         }
         if let value = value(of: found, key, token: token) { return value }
@@ -275,8 +275,8 @@ extension Cache {
         token: NearStore.Token?, isWrite: Bool = false
     ) {
         guard untyped.usesNear, let token else { return }
-        let near = UInt64(untyped.options.effectiveNearFor.millisecondsRoundedUp)
-        let lifetime = min(near, ttlMilliseconds ?? .max)
+        let nearMilliseconds = UInt64(untyped.options.effectiveNearFor.millisecondsRoundedUp)
+        let lifetime = min(nearMilliseconds, ttlMilliseconds ?? .max)
         guard lifetime > 0, !untyped.hasPendingInvalidation(of: key, tags: tags) else { return }
         var object: AnyObject = untyped.copiesObjects ? NearBox(encoded) : box
         if !tags.isEmpty {

@@ -20,7 +20,7 @@ extension CachePeer {
             throw PeerCacheError(.alreadyRunning, "run() was already called. Create a new CachePeer to run again.")
         }
         defer { end() }
-        if let problem = engine.caches.firstError { throw PeerCacheError.converting(problem) }
+        if let error = engine.caches.firstError { throw PeerCacheError.converting(error) }
         if cluster.lifecycle.isAlone {
             await waitForStopRequest()
             return
@@ -232,8 +232,8 @@ extension CachePeer {
             if hasSuccessor() {
                 await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
             } else {
-                let end = min(deadline, ClusterClock.monotonicNanoseconds + Self.successorWaitNanoseconds)
-                guard await cluster.changes.wait(until: end, for: { isDone() || hasSuccessor() }) else { break }
+                let successorDeadline = min(deadline, ClusterClock.monotonicNanoseconds + Self.successorWaitNanoseconds)
+                guard await cluster.changes.wait(until: successorDeadline, for: { isDone() || hasSuccessor() }) else { break }
             }
         }
         return isDone() || !hasSuccessor()

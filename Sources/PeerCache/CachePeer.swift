@@ -100,21 +100,21 @@ public final class CachePeer: Service, Sendable {
     static func identity(
         _ configuration: TransportConfiguration, _ cluster: Cluster, _ handler: any PeerRequestHandler, _ broadcast: EventBroadcast
     ) -> Identity {
-        let (returns, hasReturned) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-        let (duplicates, isDuplicate) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        let (refutations, refutationSignal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        let (duplicates, duplicateSignal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let transport = PeerTransport(
             configuration, clock: cluster.clock, directory: cluster.directory, requestHandler: handler,
             onEvent: { event, view in
                 switch event {
-                case .selfRefuted: hasReturned.yield()
-                case .duplicateIdentity: isDuplicate.yield()
+                case .selfRefuted: refutationSignal.yield()
+                case .duplicateIdentity: duplicateSignal.yield()
                 default: break
                 }
                 MembershipLog.write(event, view, cluster.clock, to: cluster.logger)
                 guard let event = PeerEvent(event) else { return }
                 broadcast.send(event) { (view()?.members ?? []).filter(\.status.isPresent).map { PeerEvent.Member($0.record) } }
             })
-        return Identity(transport: transport, refutations: returns, duplicates: duplicates)
+        return Identity(transport: transport, refutations: refutations, duplicates: duplicates)
     }
 
     deinit { engine.caches.close() }

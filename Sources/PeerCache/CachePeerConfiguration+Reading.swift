@@ -119,8 +119,8 @@ extension Settings {
     /// The mutual TLS settings, or nil if none is set.
     fileprivate var certificates: CachePeerConfiguration.Security? {
         get throws(PeerCacheError) {
-            let names = ["tlsCertificate", "tlsKey", "tlsRoots", "tlsNames"], given = names.compactMap { text($0) }
-            guard !given.isEmpty else { return nil }
+            let names = ["tlsCertificate", "tlsKey", "tlsRoots", "tlsNames"], values = names.compactMap { text($0) }
+            guard !values.isEmpty else { return nil }
             if let missing = names.first(where: { text($0) == nil }) {
                 throw Self.configurationError(
                     "\(displayName(missing)) is missing: TLS needs all four of " + names.map(displayName).joined(separator: ", "))
@@ -129,7 +129,7 @@ extension Settings {
             if let name = names.first(where: { text($0)?.contains("-----BEGIN") == true }) {
                 throw Self.configurationError("\(displayName(name)) contains PEM data; write the data to a file and give its path")
             }
-            return .mutualTLS(certificate: given[0], key: given[1], roots: given[2], names: list("tlsNames"))
+            return .mutualTLS(certificate: values[0], key: values[1], roots: values[2], names: list("tlsNames"))
         }
     }
 

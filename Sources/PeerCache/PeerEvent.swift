@@ -83,7 +83,7 @@ extension PeerEvent {
             case .placementChanged(let digest): .placementChanged(digest: digest)
             case .selfRefuted: .returned
             case .addressUnreachable(let address): .addressUnreachable(address.description)
-            case .addressConflict(let one, let other): .addressConflict(id: one.description, other: other.description)
+            case .addressConflict(let first, let second): .addressConflict(id: first.description, other: second.description)
             case .isolated: .isolated
             case .foreignPeer(let address, let reason): .foreignPeer(address: address.description, reason: "\(reason)")
             case .clockSkew(let address): .clockSkew(address: address.description)

@@ -22,8 +22,8 @@ struct Variants: Sendable {
     var names: [HTTPField.Name]
 
     /// Returns the key of the variant for a request, or nil if the key is too long.
-    func key(_ address: String, _ request: Request, _ directives: RequestDirectives) -> String? {
-        var key = "\(address)\n\(String(id, radix: 36)) \(directives.scheme)"
+    func key(_ urlKey: String, _ request: Request, _ directives: RequestDirectives) -> String? {
+        var key = "\(urlKey)\n\(String(id, radix: 36)) \(directives.scheme)"
         for name in names {
             key += "\n"
             // Distinguish an empty header from a missing one.
@@ -99,11 +99,11 @@ extension ByteBuffer {
     fileprivate mutating func readPage() throws -> Page {
         guard let (audience, generatedAt) = readMultipleIntegers(as: (UInt8, UInt64).self),
             let audience = CachePolicy.Audience(rawValue: audience),
-            let (fresh, stale, error) = readMultipleIntegers(as: (UInt64, UInt64, UInt64).self),
-            max(fresh, stale, error) < 1 << 62, let code = readInteger(as: UInt16.self), 200..<600 ~= code
+            let (fresh, stale, ifError) = readMultipleIntegers(as: (UInt64, UInt64, UInt64).self),
+            max(fresh, stale, ifError) < 1 << 62, let code = readInteger(as: UInt16.self), 200..<600 ~= code
         else { throw MalformedResponseError() }
         let policy = CachePolicy(
-            audience: audience, freshMilliseconds: fresh, staleWhileRevalidateMilliseconds: stale, staleIfErrorMilliseconds: error)
+            audience: audience, freshMilliseconds: fresh, staleWhileRevalidateMilliseconds: stale, staleIfErrorMilliseconds: ifError)
         let status = HTTPResponse.Status(code: Int(code), reasonPhrase: try readShort())
         guard let count = readInteger(as: UInt16.self), count < UInt16.max else { throw MalformedResponseError() }
         var fields = HTTPFields()

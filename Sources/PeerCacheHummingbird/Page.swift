@@ -49,25 +49,25 @@ final class Page: Sendable {
 
     /// Returns the response for a request. Pass nil for `now` if the page was just generated for this request.
     func makeResponse(to request: Request, _ directives: RequestDirectives, now: UInt64?) -> Response {
-        var answer = response
+        var result = response
         if let now {
             let seconds = age(now) / 1000
-            answer = responseWithAge.withLock { aged in
+            result = responseWithAge.withLock { aged in
                 if aged.seconds != seconds {
                     aged.seconds = seconds
                     aged.response.headers[.age] = String(seconds)
                     // A negative value means that the page is stale.
-                    let left = Int64(policy.freshMilliseconds / 1000) - Int64(seconds)
-                    aged.response.headers[values: .cacheStatus] = response.headers[values: .cacheStatus] + ["PeerCache; hit; ttl=\(left)"]
+                    let ttl = Int64(policy.freshMilliseconds / 1000) - Int64(seconds)
+                    aged.response.headers[values: .cacheStatus] = response.headers[values: .cacheStatus] + ["PeerCache; hit; ttl=\(ttl)"]
                 }
                 return aged.response
             }
         }
         if directives.isNotModified(self, request) {
-            answer.headers.removeAll { $0.name == .contentType || $0.name == .contentEncoding }
-            return Response(status: .notModified, headers: answer.headers)
+            result.headers.removeAll { $0.name == .contentType || $0.name == .contentEncoding }
+            return Response(status: .notModified, headers: result.headers)
         }
-        return directives.isHead ? answer.createHeadResponse() : answer
+        return directives.isHead ? result.createHeadResponse() : result
     }
 
     /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, only redirects are withheld.

@@ -54,8 +54,8 @@ struct RequestDirectives {
         guard tags.isEmpty else {
             return tags.contains { list in list.entityTags.contains { $0 == "*" || $0.withoutWeakPrefix == page.tag } }
         }
-        guard let changed = page.lastModified, let known = request.headers[.ifModifiedSince].flatMap(HTTPDate.init) else { return false }
-        return changed <= known
+        guard let modified = page.lastModified, let since = request.headers[.ifModifiedSince].flatMap(HTTPDate.init) else { return false }
+        return modified <= since
     }
 }
 

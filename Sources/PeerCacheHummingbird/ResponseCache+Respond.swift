@@ -19,9 +19,9 @@ extension ResponseCache {
     /// Serves a request from the cache, or from the handler on a miss.
     /// - Parameter handler: Generates the response. It is called a second time to stream a body that turns out to be too large.
     func respond(
-        _ request: Request, _ directives: RequestDirectives, _ address: String, by handler: (Request) async throws -> Response
+        _ request: Request, _ directives: RequestDirectives, _ urlKey: String, by handler: (Request) async throws -> Response
     ) async throws -> Response {
-        var key = address, variants: Variants?, startedAt: UInt64?, removed: Page?
+        var key = urlKey, variants: Variants?, startedAt: UInt64?, removed: Page?
         for _ in 0..<Self.lookupsMax {
             var load: Load?, cached: CachedResponse?
             do {
@@ -30,13 +30,13 @@ extension ResponseCache {
                 } else {
                     cached = try await pages.getOrLoad(key) { old in
                         // Create the `Load` only on a miss, because copying its fields costs more than a cache hit.
-                        var own = Load(cache: self, directives: directives, address: address, variants: variants, removed: removed)
-                        defer { load = own }
-                        return try await own.run(request, replacing: old, by: handler)
+                        var newLoad = Load(cache: self, directives: directives, address: urlKey, variants: variants, removed: removed)
+                        defer { load = newLoad }
+                        return try await newLoad.run(request, replacing: old, by: handler)
                     }
                 }
             } catch {
-                if let own = load?.respond { return try own.get() }
+                if let result = load?.respond { return try result.get() }
                 try Task.checkCancellation()
                 if removed == nil, let old = load?.removed {
                     removed = old
@@ -47,14 +47,14 @@ extension ResponseCache {
                 // The cache is unavailable, so fall back to the handler.
                 break
             }
-            if let own = load?.respond { return try own.get().forwarded(directives, pages.lastMiss(key)) }
+            if let result = load?.respond { return try result.get().forwarded(directives, pages.lastMiss(key)) }
             switch cached {
             case .page(let page) where !page.matchesScheme(of: directives):
                 // The cached page is for another scheme. Store one variant per scheme from now on, so that removing the URL removes them
                 // all.
                 let byScheme = Variants(names: [])
-                guard variants == nil, let variant = byScheme.key(address, request, directives),
-                    (try? await pages.set(address, .varies(byScheme), ttl: Self.markerTTL)) != nil
+                guard variants == nil, let variant = byScheme.key(urlKey, request, directives),
+                    (try? await pages.set(urlKey, .varies(byScheme), ttl: Self.markerTTL)) != nil
                 else { return try await handler(request) }
                 (key, variants) = (variant, byScheme)
             case .page(let page):
@@ -70,7 +70,7 @@ extension ResponseCache {
                     try await Task.sleep(for: .milliseconds(5))
                 }
             case .varies(let found):
-                guard let variant = found.key(address, request, directives) else { return try await handler(request) }
+                guard let variant = found.key(urlKey, request, directives) else { return try await handler(request) }
                 (key, variants) = (variant, found)
             case .uncacheable: return try await bypass(request, directives, key, by: handler)
             case .tooLarge: return try await bypass(request, directives, key, isLong: true, by: handler)

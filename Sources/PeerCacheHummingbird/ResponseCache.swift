@@ -86,12 +86,12 @@ public struct ResponseCache: Sendable {
     /// The URLs whose handlers this task is running, by cache name. This keeps nested middleware from waiting for its own load.
     @TaskLocal private static var urlsInProgress: [String: [String]] = [:]
 
-    func isInProgress(_ address: String) -> Bool { Self.urlsInProgress[pages.name]?.contains(address) ?? false }
+    func isInProgress(_ urlKey: String) -> Bool { Self.urlsInProgress[pages.name]?.contains(urlKey) ?? false }
 
     /// Calls the handler while the URL is marked as in progress for this task.
-    func withURLInProgress(_ address: String, _ handler: () async throws -> Response) async throws -> Response {
+    func withURLInProgress(_ urlKey: String, _ handler: () async throws -> Response) async throws -> Response {
         var inProgress = Self.urlsInProgress
-        inProgress[pages.name, default: []].append(address)
+        inProgress[pages.name, default: []].append(urlKey)
         return try await Self.$urlsInProgress.withValue(inProgress) { try await handler() }
     }
 }

@@ -17,14 +17,14 @@ public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware
     public func handle(
         _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
     ) async throws -> Response {
-        let address = ResponseCache.key(request.head.authority ?? "", request.head.path ?? "")
-        guard let directives = RequestDirectives(request), let address, !cache.isInProgress(address) else {
+        let urlKey = ResponseCache.key(request.head.authority ?? "", request.head.path ?? "")
+        guard let directives = RequestDirectives(request), let urlKey, !cache.isInProgress(urlKey) else {
             let response = try await next(request, context)
             await cache.removeChanged(by: request, response)
             return response
         }
-        return try await cache.respond(request, directives, address) { request in
-            var response = try await cache.withURLInProgress(address) { try await next(request, context) }
+        return try await cache.respond(request, directives, urlKey) { request in
+            var response = try await cache.withURLInProgress(urlKey) { try await next(request, context) }
             // Hummingbird's compression middleware does not set `Vary` itself.
             if response.headers.contains(.contentEncoding), !response.headers.vary.contains(.acceptEncoding) {
                 response.headers[values: .vary].append("Accept-Encoding")

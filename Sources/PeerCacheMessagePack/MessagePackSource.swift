@@ -25,7 +25,7 @@ final class MessagePackSource {
     /// Scans and validates the whole input.
     init(_ bytes: [UInt8]) throws {
         self.bytes = bytes
-        var offset = 0, open: [(container: Int, left: Int)] = []
+        var offset = 0, open: [(container: Int, remaining: Int)] = []
         repeat {
             let (item, next) = try item(at: offset)
             let elements = item.elements
@@ -38,8 +38,8 @@ final class MessagePackSource {
             }
             offset = next
             while elements == 0, let last = open.last {
-                open[open.count - 1].left -= 1
-                if last.left > 1 { break }
+                open[open.count - 1].remaining -= 1
+                if last.remaining > 1 { break }
                 containers[last.container].end = offset
                 open.removeLast()
             }

@@ -25,10 +25,10 @@ extension CachePeer {
         var configuration = CachePeerConfiguration(cluster: "test")
         configure(&configuration)
         configuration.role = .peer
-        let time = clock.map { clock in
+        let clusterClock = clock.map { clock in
             ClusterClock(wall: { clock.wallMilliseconds }, testClock: TestClock(isFrozen: true) { clock.nanoseconds })
         }
-        let peer = try CachePeer(configuration: configuration, clock: time ?? ClusterClock())
+        let peer = try CachePeer(configuration: configuration, clock: clusterClock ?? ClusterClock())
         peer.startStandalone()
         clock?.watch(peer.clockWatcher)
         return peer

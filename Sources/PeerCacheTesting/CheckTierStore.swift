@@ -31,9 +31,9 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
     let store: Store
     private let names = TierNames(cluster: "check", cache: "\(UInt64.random(in: .min ... .max))")
 
-    private func entry(_ key: [UInt8], _ time: UInt64, _ text: [UInt8]? = nil, origin: UInt32 = 1) -> TierEntry {
-        let content: TierRecord.Content = text.map { .value($0, end: nil, types: 0, state: 0) } ?? .removal
-        let record = TierRecord(Stamp(clock: time, origin: origin), content)
+    private func entry(_ key: [UInt8], _ clock: UInt64, _ value: [UInt8]? = nil, origin: UInt32 = 1) -> TierEntry {
+        let content: TierRecord.Content = value.map { .value($0, end: nil, types: 0, state: 0) } ?? .removal
+        let record = TierRecord(Stamp(clock: clock, origin: origin), content)
         return TierEntry(key: names.entry(key), value: record.bytes, lifetime: .seconds(60))
     }
 

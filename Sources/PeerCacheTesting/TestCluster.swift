@@ -134,11 +134,11 @@ public final class TestCluster: Sendable {
         let eventLoops: any EventLoopGroup = CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup(numberOfThreads: 1)
         configuration.eventLoopGroup = eventLoops
         let clock = clock
-        let time = ClusterClock(
+        let clusterClock = ClusterClock(
             wall: { ClusterClock.wallMilliseconds &+ UInt64(clock.nanoseconds / 1_000_000) },
             testClock: TestClock(isFrozen: false) { clock.nanoseconds })
         do {
-            let peer = try CachePeer(configuration: configuration, clock: time)
+            let peer = try CachePeer(configuration: configuration, clock: clusterClock)
             prepare(peer)
             clock.watch(peer.clockWatcher)
             return TestMember(peer, eventLoops)

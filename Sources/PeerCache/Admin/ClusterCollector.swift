@@ -52,24 +52,24 @@ final class ClusterCollector: Sendable {
     private func collect() async -> [PeerID: PeerStatus] {
         await withTaskGroup(of: (PeerID, PeerStatus?).self) { group in
             var remaining = cluster.routing.reachableMembers.makeIterator(), statuses: [PeerID: PeerStatus] = [:]
-            func requestNext() { if let other = remaining.next() { group.addTask { (other, await self.fetchStatus(other)) } } }
+            func requestNext() { if let peer = remaining.next() { group.addTask { (peer, await self.fetchStatus(peer)) } } }
             for _ in 0..<Self.concurrentRequestsMax { requestNext() }
-            while let (other, answer) = await group.next() {
-                statuses[other] = answer
+            while let (peer, reported) = await group.next() {
+                statuses[peer] = reported
                 requestNext()
             }
             return statuses
         }
     }
 
-    private func fetchStatus(_ other: PeerID) async -> PeerStatus? {
-        guard case .body(let body) = await cluster.call(other, Message(.status), timeout: Self.requestTimeout),
+    private func fetchStatus(_ peer: PeerID) async -> PeerStatus? {
+        guard case .body(let body) = await cluster.call(peer, Message(.status), timeout: Self.requestTimeout),
             let status = try? JSONDecoder().decode(PeerStatus.self, from: Data(body.readableBytesView))
         else { return nil }
         return status.bounded
     }
 
-    private func status(_ statuses: [PeerID: PeerStatus], _ own: () -> PeerStatus) -> ClusterStatus {
+    private func status(_ statuses: [PeerID: PeerStatus], _ localStatus: () -> PeerStatus) -> ClusterStatus {
         let routing = cluster.routing, owned = routing.placement.slotCounts(rank: 0), now = cluster.milliseconds
         func seconds(since clock: UInt64) -> Int? {
             clock == 0 ? nil : Int(clamping: (now - min(now, Stamp(clock: clock, origin: 0).milliseconds)) / 1000)
@@ -83,7 +83,7 @@ final class ClusterCollector: Sendable {
                 zone: member.record.zone, status: member.status, cause: member.cause, secondsSinceDeparture: departedSeconds,
                 seconds: seconds(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
-                reported: isMe ? own() : statuses[member.record.id])
+                reported: isMe ? localStatus() : statuses[member.record.id])
         }
         return ClusterStatus(
             cluster: configuration.cluster, me: cluster.me.description, isObserver: cluster.isObserver, members: members,

@@ -160,10 +160,10 @@ final class RecentStatistics: Sendable {
         // Find the period that the hot-key counts cover. They decay with a half-life of 30 s, so at a steady rate a count equals the reads
         // of 30 s / ln 2 = 43.3 s. The period is shorter if the peer started more recently than that.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
-        return hotKeys.top(20).compactMap { key, share, reads in
+        return hotKeys.top(20).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
             return PeerStatus.HotKey(
-                cache: cache.name, key: Self.describe(key: key.bytes, of: cache.types), share: share, readsPerSecond: reads / seconds)
+                cache: cache.name, key: Self.describe(key: key.bytes, of: cache.types), share: fraction, readsPerSecond: reads / seconds)
         }
     }
 

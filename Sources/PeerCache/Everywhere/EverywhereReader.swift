@@ -28,13 +28,13 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     @usableFromInline
     @inline(never)
     func enter() -> Hit {
-        guard let line = readers.enter() else { return Hit(object: value._withUnsafeGuaranteedRef { $0.retained() }, line: nil) }
-        return Hit(object: pointer.pointee.load(ordering: .acquiring), line: line)
+        guard let record = readers.enter() else { return Hit(object: value._withUnsafeGuaranteedRef { $0.retained() }, line: nil) }
+        return Hit(object: pointer.pointee.load(ordering: .acquiring), line: record)
     }
 
     @usableFromInline
     @inline(never)
     func leave(_ hit: Hit) {
-        if let line = hit.line { readers.leave(line) } else { Unmanaged<AnyObject>.fromOpaque(hit.object).release() }
+        if let record = hit.line { readers.leave(record) } else { Unmanaged<AnyObject>.fromOpaque(hit.object).release() }
     }
 }

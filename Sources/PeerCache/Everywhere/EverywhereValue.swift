@@ -136,8 +136,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         for effect in effects {
             switch effect {
             case .compare(let other):
-                let isStarted = cluster.tasks.start { self.handleResponse(by: other, await self.compare(with: other)) }
-                if isStarted == nil { state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) } }
+                let task = cluster.tasks.start { self.handleResponse(by: other, await self.compare(with: other)) }
+                if task == nil { state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) } }
             case .load(let number): load(number)
             case .timeOut: handleFailure()
             }
@@ -167,8 +167,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
     }
 
-    private func handleResponse(by other: PeerID, _ answer: EverywhereMachine.Response) {
-        state.withLock { $0.machine.answered(by: other, answer, now: cluster.clock.now()) }
+    private func handleResponse(by other: PeerID, _ response: EverywhereMachine.Response) {
+        state.withLock { $0.machine.answered(by: other, response, now: cluster.clock.now()) }
         step()
     }
 
@@ -332,16 +332,16 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             ClusterClock.monotonicNanoseconds + min(max(.zero, duration), .seconds(365 * 86_400)).nanosecondsSaturating
         }
         func isFinished() -> Bool { stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped }
-        let end = deadline(after: timeout)
+        let loadDeadline = deadline(after: timeout)
         // Give the peer time to find its cluster first, so that a joining instance does not query the data source.
-        if await !changes.wait(until: min(end, deadline(after: cluster.requestTimeout)), for: isFinished) {
+        if await !changes.wait(until: min(loadDeadline, deadline(after: cluster.requestTimeout)), for: isFinished) {
             try Task.checkCancellation()
             if case .idle = cluster.lifecycle.currentPhase {
                 throw PeerCacheError(.notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
             }
             state.withLock { $0.urgentWaiters += 1 }
             defer { state.withLock { $0.urgentWaiters -= 1 } }
-            await changes.wait(until: end, for: isFinished)
+            await changes.wait(until: loadDeadline, for: isFinished)
         }
         if stamp > .zero { return }
         try Task.checkCancellation()

@@ -18,20 +18,20 @@ final class EverywhereValues: Plugin {
 
     /// Returns the value with this name and type, creating it if necessary. An invalid value is returned but not registered.
     func value(named name: String, of type: ObjectIdentifier, make: (PeerCacheError?) -> EverywhereValue) -> EverywhereValue {
-        state.withLock { values in
-            if let known = values.byName[name] {
+        state.withLock { state in
+            if let known = state.byName[name] {
                 if known.type == type { return known.value }
                 return make(
                     PeerCacheError(.incompatibleCache, "The value \"\(name)\" is already registered with another type. Use another name."))
             }
-            guard values.all.count < EverywhereValues.countMax else {
+            guard state.all.count < EverywhereValues.countMax else {
                 return make(
                     PeerCacheError(.invalidConfiguration, "The limit of \(EverywhereValues.countMax) everywhere values has been reached."))
             }
             let value = make(nil)
             guard value.failure == nil else { return value }
-            values.byName[name] = (value, type)
-            values.all.append(value)
+            state.byName[name] = (value, type)
+            state.all.append(value)
             return value
         }
     }

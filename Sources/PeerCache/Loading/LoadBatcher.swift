@@ -100,11 +100,11 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
 
     private func run(_ batch: UInt64, origin: Origin) async {
-        var count = 0
+        var previousCount = 0
         for _ in 0..<Self.pausesMax {
-            let now = state.withLock { $0.openBatches[origin] == batch ? $0.batches[batch]?.keys.count : nil }
-            guard let now, now > count else { break }
-            count = now
+            let keyCount = state.withLock { $0.openBatches[origin] == batch ? $0.batches[batch]?.keys.count : nil }
+            guard let keyCount, keyCount > previousCount else { break }
+            previousCount = keyCount
             try? await ClusterClock.sleep(for: Self.pause)
         }
         let keys = state.withLock { state in

@@ -3,13 +3,13 @@ internal import PeerCacheEngine
 extension ErasedLoader {
     /// Wraps a typed loader. If `receivesOldValue` is true, `load` also receives the cached value.
     init<Key: CacheKey, Value: Sendable>(
-        _ names: TagNames, _ codec: ValueCodec<Value>, receivesOldValue: Bool, returnsLoaded: Bool,
+        _ tagNames: TagNames, _ codec: ValueCodec<Value>, receivesOldValue: Bool, returnsLoaded: Bool,
         _ load: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>?
     ) {
         self.init(receivesOldValue: receivesOldValue, returnsLoaded: returnsLoaded) { bytes, old in
             guard let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else { return Result() }  // An invalid key has no value.
-            let replaced = old.flatMap { PreviousValue($0, codec) }
-            return try await load(key, replaced?.value).map { try Result($0, codec, names, replacing: replaced) }
+            let previous = old.flatMap { PreviousValue($0, codec) }
+            return try await load(key, previous?.value).map { try Result($0, codec, tagNames, replacing: previous) }
         }
     }
 }
@@ -34,10 +34,10 @@ struct PreviousValue<Value: Sendable> {
 
 extension ErasedLoader.Result {
     init<Value: Sendable>(
-        _ loaded: Loaded<Value>, _ codec: ValueCodec<Value>, _ names: TagNames, replacing old: PreviousValue<Value>? = nil
+        _ loaded: Loaded<Value>, _ codec: ValueCodec<Value>, _ tagNames: TagNames, replacing old: PreviousValue<Value>? = nil
     ) throws {
-        let value = try loaded.value.map { (bytes: try codec.encodeLoaded($0, cache: names.cache), object: NearBox($0)) }
-        let tags = if let tags = loaded.tags { names.tags(tags) } else { value.flatMap { old?.tags(of: $0.bytes, codec) } ?? .empty }
+        let value = try loaded.value.map { (bytes: try codec.encodeLoaded($0, cache: tagNames.cache), object: NearBox($0)) }
+        let tags = if let tags = loaded.tags { tagNames.tags(tags) } else { value.flatMap { old?.tags(of: $0.bytes, codec) } ?? .empty }
         self.init(value: value, ttl: loaded.ttl, isStored: loaded.isStored, tags: tags)
     }
 }

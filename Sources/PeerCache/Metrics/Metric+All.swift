@@ -28,8 +28,8 @@ extension Metric {
         cache("removes_total", "Remove operations issued by this process", .removes),
         Metric(
             name: "operation_errors_total", kind: .counter, help: "Failed operations in this process, by error code", label: "code",
-            source: .read { source in
-                source.caches.flatMap { cache in
+            source: .read { stats in
+                stats.caches.flatMap { cache in
                     ErrorKind.operationErrors.map { MetricSample(cache.metrics.labels, "\($0)", .count(cache.errors.value($0))) }
                 }
             }),
@@ -45,8 +45,8 @@ extension Metric {
         Metric(
             name: "operation_duration_seconds", kind: .histogram,
             help: "Duration of this process's operations, excluding near-cache hits", label: "op",
-            source: .read { source in
-                source.caches.flatMap { cache in
+            source: .read { stats in
+                stats.caches.flatMap { cache in
                     CacheMetrics.Operation.allCases.map {
                         MetricSample(cache.metrics.labels, "\($0)", .histogram(cache.metrics.operations.reading($0)))
                     }
@@ -68,8 +68,8 @@ extension Metric {
     private static let peers: [Metric] = [
         gauge("ready", "1 if the peer is ready, otherwise 0") { $0.reasons.isEmpty ? 1 : 0 },
         gauge("members", "Peers that store keys, including this one") { Double($0.routing.view?.placed.count ?? 1) },
-        gauge("owned_slots", "Slots owned by this peer, out of 16384") { source in
-            Double(source.routing.myIndex.map { source.routing.placement.slotCounts(rank: 0)[$0] } ?? 0)
+        gauge("owned_slots", "Slots owned by this peer, out of 16384") { stats in
+            Double(stats.routing.myIndex.map { stats.routing.placement.slotCounts(rank: 0)[$0] } ?? 0)
         },
         gauge("placement_digest", "Low 32 bits of the member list's digest; equal on all peers that agree on the membership") {
             Double(UInt32(truncatingIfNeeded: $0.routing.digest))
@@ -78,22 +78,22 @@ extension Metric {
             name: "pending_slots", kind: .gauge,
             help: "Slots waiting to be fetched, kept for a new owner, with an out-of-sync replica, or on which this peer cannot vote yet",
             label: "state",
-            source: .read { source in
+            source: .read { stats in
                 let counts = [
-                    ("unsettled", source.slots.unsettled), ("owed", source.slots.owed), ("dirty", source.slots.dirty),
-                    ("silent", source.nonVotingSlots),
+                    ("unsettled", stats.slots.unsettled), ("owed", stats.slots.owed), ("dirty", stats.slots.dirty),
+                    ("silent", stats.nonVotingSlots),
                 ]
-                return counts.map { MetricSample(source.labels, $0, .gauge(Double($1))) }
+                return counts.map { MetricSample(stats.labels, $0, .gauge(Double($1))) }
             }),
         gauge("store_bytes", "Bytes used by the store, including overhead") { Double($0.memory.counted) },
         gauge("store_limit_bytes", "Capacity of the store in bytes") { Double($0.memory.limit) },
         Metric(
             name: "hit_ratio", kind: .gauge,
             help: "Hit ratio in the last minute, with estimates for half and double the memory", label: "memory",
-            source: .read { source in
-                guard let ratios = source.hitRatios else { return [] }
+            source: .read { stats in
+                guard let ratios = stats.hitRatios else { return [] }
                 return [("half", ratios.half), ("present", ratios.now), ("double", ratios.double)].map {
-                    MetricSample(source.labels, $0, .gauge($1))
+                    MetricSample(stats.labels, $0, .gauge($1))
                 }
             }),
         gauge("store_entries", "Entries in the store") { Double($0.memory.entries) },
@@ -102,9 +102,9 @@ extension Metric {
         gauge("near_entries", "Near-cache entries") { Double($0.nearEntries) },
         Metric(
             name: "everywhere_age_seconds", kind: .gauge, help: "Seconds since an everywhere value was loaded", label: "value",
-            source: .read { source in
-                source.everywhereAges.compactMap { value in
-                    value.milliseconds.map { MetricSample(source.labels, value.name, .gauge(Double($0) / 1_000)) }
+            source: .read { stats in
+                stats.everywhereAges.compactMap { value in
+                    value.milliseconds.map { MetricSample(stats.labels, value.name, .gauge(Double($0) / 1_000)) }
                 }
             }),
         gauge("loaders_running", "Running loaders of all caches, including those whose callers stopped waiting") {
@@ -135,8 +135,8 @@ extension Metric {
         peer("peer_errors_total", "Requests to other peers that received no response", .peerErrors),
         Metric(
             name: "rpc_duration_seconds", kind: .histogram, help: "Duration of requests to other peers", label: "kind",
-            source: .read { source in
-                CallKind.allCases.map { MetricSample(source.labels, "\($0)", .histogram(source.calls.reading($0))) }
+            source: .read { stats in
+                CallKind.allCases.map { MetricSample(stats.labels, "\($0)", .histogram(stats.calls.reading($0))) }
             }),
         link("link_calls_total", "Requests to a peer since its connection opened") { .count($0.calls) },
         link("link_call_seconds_total", "Total duration of requests to a peer since its connection opened") {
@@ -165,15 +165,15 @@ extension Metric {
     private static let membership: [Metric] = [
         Metric(
             name: "membership_events_total", kind: .counter, help: "Membership events observed by this peer", label: "event",
-            source: .read { source in
-                EventName.allCases.map { MetricSample(source.labels, "\($0)", .count(source.events.value($0))) }
+            source: .read { stats in
+                EventName.allCases.map { MetricSample(stats.labels, "\($0)", .count(stats.events.value($0))) }
             }),
         Metric(
             name: "gossip_messages_total", kind: .counter, help: "Membership messages", label: "direction",
-            source: .read { source in
+            source: .read { stats in
                 [
-                    MetricSample(source.labels, "sent", .count(source.counts.gossipSent)),
-                    MetricSample(source.labels, "received", .count(source.counts.gossipReceived)),
+                    MetricSample(stats.labels, "sent", .count(stats.counts.gossipSent)),
+                    MetricSample(stats.labels, "received", .count(stats.counts.gossipReceived)),
                 ]
             }),
         gauge("gossip_health", "0 when healthy; rises to 7 as this peer misses responses and extends its timeouts") {
@@ -208,7 +208,7 @@ extension Metric {
     ) -> Metric {
         Metric(
             name: name, kind: kind, help: help,
-            source: .read { source in source.caches.map { MetricSample($0.metrics.labels, nil, read($0)) } })
+            source: .read { stats in stats.caches.map { MetricSample($0.metrics.labels, nil, read($0)) } })
     }
 
     private static func peer(_ name: String, _ help: String, _ counter: PeerCounter) -> Metric {
@@ -222,7 +222,7 @@ extension Metric {
     private static func region(_ name: String, _ help: String, _ read: @escaping @Sendable (RegionLink.Status) -> Double) -> Metric {
         Metric(
             name: name, kind: .gauge, help: help, label: "other_region",
-            source: .read { source in source.regions.map { MetricSample(source.labels, $0.name, .gauge(read($0))) } })
+            source: .read { stats in stats.regions.map { MetricSample(stats.labels, $0.name, .gauge(read($0))) } })
     }
 
     private static func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerStatistics) -> UInt64) -> Metric {
@@ -235,14 +235,14 @@ extension Metric {
     private static func link(_ name: String, _ help: String, _ read: @escaping @Sendable (LinkTraffic) -> MetricSample.Value) -> Metric {
         Metric(
             name: name, kind: .counter, help: help, label: "peer",
-            source: .read { source in
-                guard source.links.count <= linksMax else { return [] }
+            source: .read { stats in
+                guard stats.links.count <= linksMax else { return [] }
                 // Label each peer by name or address, because its ID changes at every restart.
                 var seen: Set<String> = []
-                return source.links.compactMap { link in
+                return stats.links.compactMap { link in
                     let address = link.record.address.description, name = link.record.name
                     let label = name.isEmpty || seen.contains(name) ? address : name
-                    return seen.insert(label).inserted ? MetricSample(source.labels, label, read(link.traffic)) : nil
+                    return seen.insert(label).inserted ? MetricSample(stats.labels, label, read(link.traffic)) : nil
                 }
             })
     }
@@ -252,7 +252,7 @@ extension Metric {
     ) -> Metric {
         Metric(
             name: name, kind: kind, help: help,
-            source: .read { source in source.process.flatMap(read).map { [MetricSample(MetricLabels([]), nil, .gauge($0))] } ?? [] },
+            source: .read { stats in stats.process.flatMap(read).map { [MetricSample(MetricLabels([]), nil, .gauge($0))] } ?? [] },
             isProcessMetric: true)
     }
 }

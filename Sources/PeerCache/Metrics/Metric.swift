@@ -27,14 +27,14 @@ struct Metric: Sendable {
 
     var fullName: String { isProcessMetric ? name : Self.prefix + name }
 
-    func samples(_ source: PeerStatistics) -> [MetricSample] {
-        switch self.source {
+    func samples(_ stats: PeerStatistics) -> [MetricSample] {
+        switch source {
         case .caches(let counters):
-            source.caches.flatMap { cache in
+            stats.caches.flatMap { cache in
                 counters.map { MetricSample(cache.metrics.labels, $0.value, .count(cache.counters.value($0.counter))) }
             }
-        case .peer(let counter): [MetricSample(source.labels, nil, .count(source.counters.value(counter)))]
-        case .read(let read): read(source)
+        case .peer(let counter): [MetricSample(stats.labels, nil, .count(stats.counters.value(counter)))]
+        case .read(let read): read(stats)
         }
     }
 }

@@ -7,11 +7,11 @@ struct MetricsPage {
     private var page = ByteBuffer()
 
     /// Renders the page, which has about 200 lines for the peer and 100 for each cache. Takes O(samples) time.
-    static func text(_ source: PeerStatistics) -> ByteBuffer {
-        var source = source, page = MetricsPage()
-        source.process = ProcessStatistics()
-        page.page.reserveCapacity(32 * 1024 + source.caches.count * 12 * 1024)
-        for metric in Metric.all { page.write(metric, metric.samples(source)) }
+    static func text(_ stats: PeerStatistics) -> ByteBuffer {
+        var stats = stats, page = MetricsPage()
+        stats.process = ProcessStatistics()
+        page.page.reserveCapacity(32 * 1024 + stats.caches.count * 12 * 1024)
+        for metric in Metric.all { page.write(metric, metric.samples(stats)) }
         return page.page
     }
 

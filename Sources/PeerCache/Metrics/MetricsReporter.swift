@@ -43,16 +43,16 @@ final class MetricsReporter: Sendable {
 
     /// Reads all samples. Call this before taking the reporter's lock. Otherwise it can deadlock with a cache registration, which waits for
     /// the reporter's lock while holding a lock that some samples need.
-    private static func samples(_ source: PeerStatistics) -> [Sample] {
+    private static func samples(_ stats: PeerStatistics) -> [Sample] {
         Metric.all.enumerated().flatMap { index, metric -> [Sample] in
             if metric.isProcessMetric || metric.name == Metric.loadDuration { return [] }
-            return metric.samples(source).map { (index, metric, $0) }
+            return metric.samples(stats).map { (index, metric, $0) }
         }
     }
 
     /// Creates a new peer's metrics without recording values, so that the backend lists them before the peer runs.
-    func announce(_ source: PeerStatistics) {
-        let samples = Self.samples(source)
+    func announce(_ stats: PeerStatistics) {
+        let samples = Self.samples(stats)
         state.withLock { state in
             for (index, metric, sample) in samples {
                 state.handlers[Key(metric: index, labels: sample.labels.text, label: sample.label)] = (make(metric, sample), state.round)
@@ -60,8 +60,8 @@ final class MetricsReporter: Sendable {
         }
     }
 
-    func report(_ source: PeerStatistics) {
-        let samples = Self.samples(source)
+    func report(_ stats: PeerStatistics) {
+        let samples = Self.samples(stats)
         state.withLock { state in
             state.round += 1
             for (index, metric, sample) in samples { report(index, metric, sample, &state) }
@@ -99,12 +99,12 @@ extension MetricsReporter.Handler {
     mutating func report(_ value: MetricSample.Value, durationsMax: UInt64) {
         switch (self, value) {
         case (.counter(let counter, let reported), .count(let total)):
-            let gained = Self.delta(reported, total)
-            if gained > 0 { counter.increment(by: Int64(clamping: gained)) }
+            let increase = Self.delta(reported, total)
+            if increase > 0 { counter.increment(by: Int64(clamping: increase)) }
             self = .counter(counter, reported: total)
         case (.seconds(let counter, let reported), .nanoseconds(let total)):
-            let gained = Self.delta(reported, total)
-            if gained > 0 { counter.increment(by: Double(gained) / 1_000_000_000) }
+            let increase = Self.delta(reported, total)
+            if increase > 0 { counter.increment(by: Double(increase) / 1_000_000_000) }
             self = .seconds(counter, reported: total)
         case (.gauge(let recorder), .gauge(let value)): recorder.record(value)
         case (.timer(let timer, let reported), .histogram(let reading)):
@@ -118,10 +118,10 @@ extension MetricsReporter.Handler {
     private static func delta(_ reported: UInt64, _ total: UInt64) -> UInt64 { total >= reported ? total - reported : total }
 
     /// Records the midpoint of each bucket in proportion to its count, and at least once for every non-empty bucket.
-    private static func record(_ gained: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {
-        let total = gained.reduce(0, &+)
+    private static func record(_ increase: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {
+        let total = increase.reduce(0, &+)
         if total == 0 { return }
-        for (index, count) in gained.enumerated() where count > 0 {
+        for (index, count) in increase.enumerated() where count > 0 {
             let lower = index == 0 ? 0 : buckets.nanoseconds[index - 1]
             let upper = index < buckets.nanoseconds.count ? buckets.nanoseconds[index] : lower
             let times = total <= durationsMax ? count : max(1, UInt64(Double(count) / Double(total) * Double(durationsMax)))

@@ -3,7 +3,7 @@ internal import PeerCacheEngine
 extension CachePeer {
     /// Runs the peer's periodic work ten times a second until the task is cancelled.
     func runHousekeeping() async {
-        var rounds = 0, suspended = cluster.clock.suspendedNanoseconds
+        var ticks = 0, suspended = cluster.clock.suspendedNanoseconds
         while !Task.isCancelled {
             _ = cluster.clock.noteSuspension()
             if cluster.clock.suspendedNanoseconds != suspended {
@@ -13,11 +13,11 @@ extension CachePeer {
                 engine.replicator.lease.update { $0.discardRenewals(suspendedFor: duration, now: $1) }
             }
             engine.tick()
-            if rounds % 10 == 0 { report() }
-            if rounds % 100 == 0 { metrics.recordSample(statistics) }
-            if rounds % 6_000 == 5_999 { logAdvice() }
-            if rounds == 100 { warnIfAlone() }
-            rounds += 1
+            if ticks % 10 == 0 { report() }
+            if ticks % 100 == 0 { metrics.recordSample(statistics) }
+            if ticks % 6_000 == 5_999 { logAdvice() }
+            if ticks == 100 { warnIfAlone() }
+            ticks += 1
             try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
         }
         report()

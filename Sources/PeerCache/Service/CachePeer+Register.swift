@@ -6,17 +6,17 @@ internal import PeerCacheQuorum
 extension CachePeer {
     /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:make:)``.
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
-        var index = CacheIndex(0), problem: PeerCacheError?
+        var index = CacheIndex(0), failure: PeerCacheError?
         if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
             // Register in the store outside the registry's lock, because doing so may evict entries. Concurrent calls get the same index.
-            do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { problem = error }
+            do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { failure = error }
         }
         // A peer without a network needs no voters, because there a primary-backup cache gives the same guarantees as a strict cache.
-        let votes = problem == nil && !cluster.lifecycle.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
+        let votes = failure == nil && !cluster.lifecycle.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
         let secret = hashKey.hashSecret(cache: name)
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
             var definition = CacheDefinition(name: name, options: options, types: types, secret: secret, metrics: metrics.cache(name))
-            (definition.index, definition.failure) = (index, conflict ?? problem)
+            (definition.index, definition.failure) = (index, conflict ?? failure)
             guard definition.failure == nil else { return engine.makeCache(definition) }
             (definition.loader, definition.votes) = (loader, votes)
             if let tier, votes == nil, options.tier != false {

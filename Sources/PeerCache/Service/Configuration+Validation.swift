@@ -135,9 +135,9 @@ extension CachePeerConfiguration {
         case .insecure, .mutualTLS: return .insecure
         case .sharedSecret(let secret, let accepting):
             do {
-                var others: [ClusterSecret] = []
-                for text in accepting { others.append(try ClusterSecret(text)) }
-                return .sharedSecret(try KeyRing(current: ClusterSecret(secret), accepting: others))
+                var accepted: [ClusterSecret] = []
+                for text in accepting { accepted.append(try ClusterSecret(text)) }
+                return .sharedSecret(try KeyRing(current: ClusterSecret(secret), accepting: accepted))
             } catch { throw PeerCacheError(.invalidConfiguration, error.message) }
         case nil:
             // Parse the address, so that a host name such as "127.example.com" does not count as loopback.

@@ -17,8 +17,8 @@ enum MembershipLog {
         case .addressUnreachable(let address):
             logger.warning(
                 "other peers cannot reach the advertised address; set `advertise`", metadata: [LogKey.address.rawValue: "\(address)"])
-        case .addressConflict(let one, let other):
-            logger.warning("Two peers advertise the same address", metadata: [LogKey.peer.rawValue: "\(one), \(other)"])
+        case .addressConflict(let first, let second):
+            logger.warning("Two peers advertise the same address", metadata: [LogKey.peer.rawValue: "\(first), \(second)"])
         case .isolated:
             logger.warning(
                 "More than half of the peers are unresponsive; check this peer's network connectivity",

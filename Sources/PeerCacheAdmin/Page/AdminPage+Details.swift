@@ -7,16 +7,16 @@ extension AdminPage {
     /// Renders the detail page of a peer, or returns nil if no member has that ID.
     func peer(id: String) -> (title: String, HTML)? {
         guard let member = status.members.first(where: { $0.id == id }) else { return nil }
-        var facts: [(String, HTML)] = [
+        var fields: [(String, HTML)] = [
             ("State", "\(member.status == .alive ? "alive" : member.note)"), ("Address", "<code>\(member.address)</code>"),
             ("ID", "<code>\(member.id)</code>"),
         ]
-        if !member.zone.isEmpty { facts.append(("Zone", .name(member.zone))) }
-        if let seconds = member.seconds { facts.append(("Started", "\(NumberFormat.span(seconds: seconds)) ago")) }
-        facts.append(("Owns", "\(NumberFormat.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
+        if !member.zone.isEmpty { fields.append(("Zone", .name(member.zone))) }
+        if let seconds = member.seconds { fields.append(("Started", "\(NumberFormat.span(seconds: seconds)) ago")) }
+        fields.append(("Owns", "\(NumberFormat.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
         guard let peerStatus = member.reported else {
             return (
-                member.title, "\(section(.name(member.title), facts))<section><p class=\"soft\">This peer is not responding.</p></section>"
+                member.title, "\(section(.name(member.title), fields))<section><p class=\"soft\">This peer is not responding.</p></section>"
             )
         }
         let pendingSlots = [
@@ -25,7 +25,7 @@ extension AdminPage {
             ("for which this peer is not voting", peerStatus.silent),
         ]
         .filter { $0.1 > 0 }.map { "\(NumberFormat.count($0.1)) slots \($0.0)" }
-        let work: [(String, HTML)?] = [
+        let statusFields: [(String, HTML)?] = [
             ("Ready", peerStatus.reasons.isEmpty ? "yes" : "no: \(peerStatus.reasons.joined(separator: "; "))"),
             ("Rebalancing", "\(pendingSlots.isEmpty ? "no" : pendingSlots.joined(separator: ", "))"),
             (
@@ -54,11 +54,11 @@ extension AdminPage {
                 .name(region.behindMilliseconds < 1_000 ? state : region.isReached ? delayText : "\(state), \(delayText)")
             )
         }
-        let own = AdminPage(ClusterStatus(cluster: status.cluster, me: status.me, members: [member]), now: now)
+        let peerPage = AdminPage(ClusterStatus(cluster: status.cluster, me: status.me, members: [member]), now: now)
         return (
             member.title,
             """
-            <div class="columns">\(section(.name(member.title), facts))\(section("Status", work.compactMap { $0 } + regions))</div>\(own.cachesTable)\
+            <div class="columns">\(section(.name(member.title), fields))\(section("Status", statusFields.compactMap { $0 } + regions))</div>\(peerPage.cachesTable)\
             \(Self.hotKeys(peerStatus.hotKeys, "Most read keys on this peer"))
             """
         )
@@ -81,8 +81,8 @@ extension AdminPage {
         .compactMap { $0 }.joined(separator: ", ")
     }
 
-    private func section(_ title: HTML, _ facts: [(String, HTML)]) -> HTML {
-        "<section><h2>\(title)</h2><dl>\(facts.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>"
+    private func section(_ title: HTML, _ fields: [(String, HTML)]) -> HTML {
+        "<section><h2>\(title)</h2><dl>\(fields.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>"
     }
 
     // MARK: Cache page
@@ -90,9 +90,9 @@ extension AdminPage {
     func cache(name: String) -> (title: String, HTML)? {
         guard let cache = caches.first(where: { $0.name == name }) else { return nil }
         let rows = status.members.compactMap { member -> (Double, HTML)? in
-            guard let peerStatus = member.reported, let own = peerStatus.caches.first(where: { $0.name == name }) else { return nil }
-            var sum = CacheTotals(name: name, isStrict: own.isStrict, copies: own.copies)
-            sum.add(own, window: max(1, peerStatus.window))
+            guard let peerStatus = member.reported, let peerCache = peerStatus.caches.first(where: { $0.name == name }) else { return nil }
+            var sum = CacheTotals(name: name, isStrict: peerCache.isStrict, copies: peerCache.copies)
+            sum.add(peerCache, window: max(1, peerStatus.window))
             return (
                 sum.readCount,
                 """

@@ -41,16 +41,16 @@ struct KeyLookupForm: Sendable, Hashable {
 
 extension AdminPage {
     /// Renders the lookup form, followed by the result of the submitted lookup if there is one.
-    func key(_ input: KeyLookupForm, caches names: [String], _ answer: Result<KeyReport, KeyLookupError>?) -> HTML {
+    func key(_ input: KeyLookupForm, caches names: [String], _ lookup: Result<KeyReport, KeyLookupError>?) -> HTML {
         let options = names.map { "<option\($0 == input.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
         let forms = KeyLookupForm.Form.allCases.map {
             "<option\($0 == input.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML
         }
         let result: HTML =
-            switch answer {
+            switch lookup {
             case nil: .none
             case .success(let report): explanation(report, input)
-            case .failure(let problem): .finding(.wrong("Lookup failed", "", remedy: problem.message))
+            case .failure(let error): .finding(.wrong("Lookup failed", "", remedy: error.message))
             }
         return """
             <section><h2>Find a key <small>shows its owner and age, but not its value; no loader runs</small></h2>
@@ -72,22 +72,23 @@ extension AdminPage {
         let responderNote: HTML =
             report.answeredBy == report.owner
             ? .none : report.answeredBy.map { "; the owner is not responding, so \(peer($0)) answered" } ?? "; no replica responded"
-        var facts: [(String, HTML)] = [
+        var fields: [(String, HTML)] = [
             ("Value", report.isStored ? "cached\(responderNote)" : "not cached\(responderNote)"),
             ("Owner", report.owner.map(peer) ?? "none, because no peer owns any slots"),
             ("Other replicas", report.replicas.count > 1 ? joined(report.replicas.dropFirst()) : "none"),
         ]
-        if let event = report.lastEvent { facts.append((report.isStored ? "Written" : "Miss reason", displayText(event, peer))) }
+        if let event = report.lastEvent { fields.append((report.isStored ? "Written" : "Miss reason", displayText(event, peer))) }
         if report.isStored {
-            facts.append(("Expires", "\(report.ttlLeftMilliseconds.map { "in " + NumberFormat.span(seconds: Int($0 / 1000)) } ?? "never")"))
-            facts.append(("Stamp", "<code>\(report.stamp ?? "")</code>"))
+            fields.append(
+                ("Expires", "\(report.ttlLeftMilliseconds.map { "in " + NumberFormat.span(seconds: Int($0 / 1000)) } ?? "never")"))
+            fields.append(("Stamp", "<code>\(report.stamp ?? "")</code>"))
         }
-        facts.append(("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process"))
-        if let last = report.lastRead { facts.append(("Last read here", "\(last.displayText)")) }
-        facts.append(("Slot", "\(report.slot) of \(Slot.count)"))
+        fields.append(("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process"))
+        if let last = report.lastRead { fields.append(("Last read here", "\(last.displayText)")) }
+        fields.append(("Slot", "\(report.slot) of \(Slot.count)"))
         return """
             <section><h2><code>\(HTML.name(input.key.isEmpty ? "The key" : input.key))</code> <small>in \(HTML.name(input.cache))</small></h2>
-            <dl>\(facts.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>
+            <dl>\(fields.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>
             """
     }
 

@@ -24,14 +24,14 @@ struct AdminPage: Sendable {
             "<a href=\"\(path)\"\(path == current ? " aria-current=\"page\"" : HTML.none)>\(text)</a>"
         }
         let me = status.members.first { $0.id == status.me }
-        let seen: HTML = "as seen by \(me.map { HTML.name($0.title) } ?? "an observer") at \(now) UTC"
+        let subtitle: HTML = "as seen by \(me.map { HTML.name($0.title) } ?? "an observer") at \(now) UTC"
         return """
             <!doctype html>
             <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width,initial-scale=1">\(refresh)
             <title>\(level == .good ? "" : level == .moving ? "○ " : "● ")\(title)</title>
             <link rel="icon" href="data:image/svg+xml,\(HTML.path(Self.icon(level)))">
             <style nonce="\(nonce)">\(HTML(trusted: AdminStyle.text))</style></head>
-            <body><header><h1><a href="/">\(HTML.name(status.cluster))</a></h1><small>\(seen)</small>
+            <body><header><h1><a href="/">\(HTML.name(status.cluster))</a></h1><small>\(subtitle)</small>
             <nav>\(link("/", "Overview"))\(link("/key", "Find a key"))\(link("/metrics", "Metrics"))</nav></header>
             <main>\(main)</main>
             <footer>Rates, ratios and latencies cover the last minute. \(refreshes ? "This page refreshes every \(Self.refreshSeconds) seconds." : "")</footer>
@@ -47,29 +47,29 @@ struct AdminPage: Sendable {
     private var findings: HTML { "<div class=\"findings\">\(status.findings.prefix(8).map { finding in HTML.finding(finding) })</div>" }
 
     private var tiles: HTML {
-        let all = ClusterStatus.all(caches), reports = status.reported
+        let sum = ClusterStatus.all(caches), reports = status.reported
         let fullest = reports.max { $0.fill < $1.fill }
         let used = reports.reduce(0) { $0 + $1.storeBytes }
-        let failed = all.loadErrors > 0 ? ", \(NumberFormat.percent(all.loadErrors, of: all.loads)) of them failed" : ""
-        let misses = all.hasLoader ? "\(NumberFormat.count(all.loads)) loads/s\(failed)" : "\(NumberFormat.count(all.misses)) misses/s"
+        let failed = sum.loadErrors > 0 ? ", \(NumberFormat.percent(sum.loadErrors, of: sum.loads)) of them failed" : ""
+        let misses = sum.hasLoader ? "\(NumberFormat.count(sum.loads)) loads/s\(failed)" : "\(NumberFormat.count(sum.misses)) misses/s"
         let loadTime: HTML =
-            all.hasLoader
-            ? "<span class=\"note\">loaders: median \(NumberFormat.duration(nanoseconds: all.loaders.quantile(0.5, .loads)))</span>" : .none
+            sum.hasLoader
+            ? "<span class=\"note\">loaders: median \(NumberFormat.duration(nanoseconds: sum.loaders.quantile(0.5, .loads)))</span>" : .none
         let evictions = reports.reduce(0) { $0 + Double($1.evictions) / max(1, $1.window) }
         return """
             <div class="tiles">
-            <div class="tile"><span class="label">Reads</span><span class="value">\(NumberFormat.count(all.readCount))<small> /s</small></span>
+            <div class="tile"><span class="label">Reads</span><span class="value">\(NumberFormat.count(sum.readCount))<small> /s</small></span>
             \(HTML.trend(status.trend(\.readTrend)))</div>
             <div class="tile"><span class="label">Hit ratio</span>
-            <span class="value">\(NumberFormat.percent(all.hits, of: all.readCount))</span>
-            <span class="note">\(misses)</span>\(HTML.sources(all))</div>
+            <span class="value">\(NumberFormat.percent(sum.hits, of: sum.readCount))</span>
+            <span class="note">\(misses)</span>\(HTML.sources(sum))</div>
             <div class="tile"><span class="label">Read latency, p99</span>
-            <span class="value">\(NumberFormat.duration(nanoseconds: all.reads.quantile(0.99, .calls)))</span>
-            <span class="note">excluding near hits; median \(NumberFormat.duration(nanoseconds: all.reads.quantile(0.5, .calls)))</span>
+            <span class="value">\(NumberFormat.duration(nanoseconds: sum.reads.quantile(0.99, .calls)))</span>
+            <span class="note">excluding near hits; median \(NumberFormat.duration(nanoseconds: sum.reads.quantile(0.5, .calls)))</span>
             \(loadTime)</div>
             <div class="tile"><span class="label">Fullest store</span>
             <span class="value">\(fullest.map { NumberFormat.percent($0.fill, of: 1) } ?? "–")</span>
-            <span class="note">\(NumberFormat.count(all.entries)) entries, \(NumberFormat.bytes(used)) in total</span>
+            <span class="note">\(NumberFormat.count(sum.entries)) entries, \(NumberFormat.bytes(used)) in total</span>
             <span class="note">\(evictions > 0 ? "\(NumberFormat.count(evictions)) evictions/s" : "no evictions")</span>\(hitRatioEstimates)\(HTML.bar(fullest?.fill ?? 0))</div>
             </div>
             """
@@ -78,9 +78,9 @@ struct AdminPage: Sendable {
     /// The estimated hit ratios with half and with double the memory.
     private var hitRatioEstimates: HTML {
         guard let ratios = status.hitRatios else { return .none }
-        func share(_ ratio: Double) -> String { NumberFormat.percent(ratio, of: 1) }
+        func percent(_ ratio: Double) -> String { NumberFormat.percent(ratio, of: 1) }
         return
-            "<span class=\"note\">Hit ratio with half the memory: \(share(ratios.half)), now: \(share(ratios.now)), double: \(share(ratios.double))</span>"
+            "<span class=\"note\">Hit ratio with half the memory: \(percent(ratios.half)), now: \(percent(ratios.now)), double: \(percent(ratios.double))</span>"
     }
 
     // MARK: Peers
@@ -132,8 +132,8 @@ struct AdminPage: Sendable {
         // Count the caches that were left out too. All peers have the same caches, but each peer reports only its most frequently read.
         let count = status.reported.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
         let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
-        let more = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
-        return "<section><h2>Caches <small>\(more)</small></h2>\(shown.isEmpty ? .none : table(of: shown))\(idleCaches)</section>"
+        let countText = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
+        return "<section><h2>Caches <small>\(countText)</small></h2>\(shown.isEmpty ? .none : table(of: shown))\(idleCaches)</section>"
     }
 
     private func table(of caches: ArraySlice<CacheTotals>) -> HTML {
@@ -149,8 +149,8 @@ struct AdminPage: Sendable {
     }
 
     private func row(_ cache: CacheTotals, showsLoads: Bool) -> HTML {
-        let fails = cache.loadErrors > 0 ? " · \(NumberFormat.percent(cache.loadErrors, of: cache.loads)) fail" : ""
-        let loads: HTML = "<td\(fails.isEmpty ? HTML.none : " class=\"wrong\"")>\(NumberFormat.count(cache.loads))/s\(fails)</td>"
+        let errorNote = cache.loadErrors > 0 ? " · \(NumberFormat.percent(cache.loadErrors, of: cache.loads)) fail" : ""
+        let loads: HTML = "<td\(errorNote.isEmpty ? HTML.none : " class=\"wrong\"")>\(NumberFormat.count(cache.loads))/s\(errorNote)</td>"
         let loadTime: HTML = "<td class=\"wide\">\(NumberFormat.duration(nanoseconds: cache.loaders.quantile(0.99, .loads)))</td>"
         return """
             <tr><td>\(link(to: cache))</td><td>\(NumberFormat.count(cache.readCount))/s</td>
@@ -176,11 +176,11 @@ struct AdminPage: Sendable {
     private var hotKeys: HTML { Self.hotKeys(Array(status.hotKeys.prefix(10)), "Most read keys") }
 
     static func hotKeys(_ keys: [PeerStatus.HotKey], _ title: String) -> HTML {
-        guard let most = keys.first?.share, most > 0 else { return .none }
+        guard let maxShare = keys.first?.share, maxShare > 0 else { return .none }
         let rows = keys.map { key -> HTML in
             """
             <tr><td><code>\(HTML.name(key.key))</code></td><td class="left soft">\(HTML.name(key.cache))</td>
-            <td>\(HTML.bar(key.share / most, warns: false))<span class="share">\(NumberFormat.percent(key.share, of: 1))</span></td><td>\(NumberFormat.count(key.readsPerSecond))/s</td></tr>
+            <td>\(HTML.bar(key.share / maxShare, warns: false))<span class="share">\(NumberFormat.percent(key.share, of: 1))</span></td><td>\(NumberFormat.count(key.readsPerSecond))/s</td></tr>
             """
         }
         return """

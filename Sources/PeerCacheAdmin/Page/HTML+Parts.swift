@@ -3,10 +3,10 @@ extension HTML {
     static func name(_ text: String) -> HTML { "<bdi>\(text)</bdi>" }
 
     /// Renders a bar for a fraction in 0...1. If `warns` is true, a full bar is drawn in the warning colour.
-    static func bar(_ share: Double, warns: Bool = true) -> HTML {
-        let width = width(share)
+    static func bar(_ fraction: Double, warns: Bool = true) -> HTML {
+        let width = width(fraction)
         return """
-            <svg class="bar" viewBox="0 0 100 1" preserveAspectRatio="none" aria-hidden="true"><rect class="\(warns && share > 0.995 ? "full" : "fill")" \
+            <svg class="bar" viewBox="0 0 100 1" preserveAspectRatio="none" aria-hidden="true"><rect class="\(warns && fraction > 0.995 ? "full" : "fill")" \
             width="\(width)" height="1"/></svg>
             """
     }
@@ -29,9 +29,9 @@ extension HTML {
 
     /// Renders a time series, oldest value first, as an area chart that ranges from 0 to the highest value.
     static func trend(_ values: [UInt64]) -> HTML {
-        guard values.count > 1, let most = values.max(), most > 0 else { return .none }
+        guard values.count > 1, let maxValue = values.max(), maxValue > 0 else { return .none }
         let points = values.enumerated().map { index, value in
-            "\(width(Double(index) / Double(values.count - 1))),\(width(1 - 0.94 * Double(value) / Double(most)))"
+            "\(width(Double(index) / Double(values.count - 1))),\(width(1 - 0.94 * Double(value) / Double(maxValue)))"
         }
         let line = points.joined(separator: " L")
         return """
@@ -41,7 +41,7 @@ extension HTML {
     }
 
     static func finding(_ finding: Finding) -> HTML {
-        let sign: HTML =
+        let icon: HTML =
             switch finding.level {
             case .good: "<path d=\"M5 11.5l4 4 8-9\"/>"
             case .advice: "<path d=\"M11 10v6M11 5.5v.5\"/><circle cx=\"11\" cy=\"11\" r=\"9\"/>"
@@ -50,7 +50,7 @@ extension HTML {
             }
         return """
             <div class="finding \("\(finding.level)")"><svg viewBox="0 0 22 22" fill="none" stroke="currentColor" stroke-width="2" \
-            stroke-linecap="round" stroke-linejoin="round" aria-hidden="true">\(sign)</svg><div><b>\(finding.title)</b>\
+            stroke-linecap="round" stroke-linejoin="round" aria-hidden="true">\(icon)</svg><div><b>\(finding.title)</b>\
             <p>\(prose(finding.detail)) <strong>\(prose(finding.remedy))</strong></p></div></div>
             """
     }
@@ -61,5 +61,5 @@ extension HTML {
             .map { $0.offset.isMultiple(of: 2) ? "\(String($0.element))" : "<code>\(String($0.element))</code>" }
     }
 
-    private static func width(_ share: Double) -> String { "\((min(1, max(0, share)) * 1000).rounded() / 10)" }
+    private static func width(_ fraction: Double) -> String { "\((min(1, max(0, fraction)) * 1000).rounded() / 10)" }
 }

@@ -19,10 +19,11 @@ enum NumberFormat {
     /// Formats `part` as a percentage of `whole`. Values close to 0 % or 100 % are never rounded to exactly 0 % or 100 %.
     static func percent(_ part: Double, of whole: Double) -> String {
         guard whole > 0, part >= 0 else { return "–" }
-        let share = min(100 * part / whole, 1_000_000)
-        if share > 99.9, share < 100 { return ">99.9 %" }
-        if share > 0, share < 0.1 { return "<0.1 %" }
-        return (share >= 99.95 || share < 0.05 || share >= 10 && share < 90 ? "\(Int(share.rounded()))" : fixed(share, 1)) + " %"
+        let percentage = min(100 * part / whole, 1_000_000)
+        if percentage > 99.9, percentage < 100 { return ">99.9 %" }
+        if percentage > 0, percentage < 0.1 { return "<0.1 %" }
+        let isRounded = percentage >= 99.95 || percentage < 0.05 || percentage >= 10 && percentage < 90
+        return (isRounded ? "\(Int(percentage.rounded()))" : fixed(percentage, 1)) + " %"
     }
 
     /// Formats a time span as a whole number of seconds, minutes, hours or days.

@@ -47,15 +47,15 @@ struct AdminRouter: Sendable {
 
     private func key(_ request: AdminRequest, _ page: AdminPage) async -> AdminResponse {
         let names = source.cacheNames.sorted()
-        var input = KeyLookupForm(), answer: Result<KeyReport, KeyLookupError>?
+        var input = KeyLookupForm(), lookup: Result<KeyReport, KeyLookupError>?
         if request.method == .POST {
             let form = request.form
             input = KeyLookupForm(
                 cache: form["cache"] ?? "", form: form["form"].flatMap(KeyLookupForm.Form.init) ?? .text, key: form["key"] ?? "")
-            answer = await explain(input)
+            lookup = await explain(input)
             if source.keysAreSecret(in: input.cache) { input.key = "" }
         }
-        return respond(page, "Find a key", "/key", page.key(input, caches: names, answer), refreshes: false)
+        return respond(page, "Find a key", "/key", page.key(input, caches: names, lookup), refreshes: false)
     }
 
     private func explain(_ input: KeyLookupForm) async -> Result<KeyReport, KeyLookupError> {

@@ -91,14 +91,14 @@ extension ClusterStatus {
         return found
     }
 
-    private func deaths(of lost: [Member]) -> Finding {
-        let title = Self.title(lost, "died", "peers died"), pronoun = lost.count == 1 ? "it" : "them"
-        let causes = lost.map { member in
+    private func deaths(of dead: [Member]) -> Finding {
+        let title = Self.title(dead, "died", "peers died"), pronoun = dead.count == 1 ? "it" : "them"
+        let causes = dead.map { member in
             let cause = "\(member.cause.map { "\($0)" } ?? "dead"), \(NumberFormat.span(seconds: member.secondsSinceDeparture ?? 0)) ago"
-            return lost.count == 1 ? cause.prefix(1).uppercased() + cause.dropFirst() : "\(member.title) (\(cause))"
+            return dead.count == 1 ? cause.prefix(1).uppercased() + cause.dropFirst() : "\(member.title) (\(cause))"
         }
-        let detail = "\(Self.list(causes)). Other peers now serve \(lost.count == 1 ? "its" : "their") keys."
-        return lost.allSatisfy { $0.secondsSinceDeparture ?? 0 < Self.restartSeconds }
+        let detail = "\(Self.list(causes)). Other peers now serve \(dead.count == 1 ? "its" : "their") keys."
+        return dead.allSatisfy { $0.secondsSinceDeparture ?? 0 < Self.restartSeconds }
             ? .moving(title, detail, remedy: "Nothing to do if your supervisor restarts \(pronoun).")
             : .wrong(title, detail, remedy: "No replacement has joined. Restart \(pronoun), unless you meant to scale down.")
     }
@@ -222,9 +222,9 @@ extension ClusterStatus {
     private func failures(of caches: [CacheTotals]) -> [Finding] {
         let causes = Dictionary(grouping: caches) { $0.failure?.text.filter { !$0.isNumber } ?? "" }
         return causes.values.sorted { ($1.count, $0[0].name) < ($0.count, $1[0].name) }.map { caches in
-            let all = Self.all(caches), failures = caches.compactMap(\.failure), stale = failures.map(\.staleSeconds).min() ?? 0
+            let totals = Self.all(caches), failures = caches.compactMap(\.failure), stale = failures.map(\.staleSeconds).min() ?? 0
             var detail = caches.count == 1 ? "" : Self.list(caches.map(\.name)) + ": "
-            detail += "\(NumberFormat.percent(all.loadErrors, of: all.loads)) of the last minute's loader calls threw"
+            detail += "\(NumberFormat.percent(totals.loadErrors, of: totals.loads)) of the last minute's loader calls threw"
             if let text = failures.first?.text {
                 detail += ", most recently “\(text.split(whereSeparator: \.isNewline).joined(separator: " "))”"
             }

@@ -66,8 +66,8 @@ package struct ClusterStatus: Sendable {
 
     /// Whether more than half of the members are suspected or dead and not replaced, which suggests that this peer is partitioned.
     var mayBePartitioned: Bool {
-        let lost = unreplacedDead.count, missing = lost + present.count { $0.status == .suspect }, all = lost + present.count
-        return all > 2 && missing * 2 > all
+        let lost = unreplacedDead.count, missing = lost + present.count { $0.status == .suspect }, total = lost + present.count
+        return total > 2 && missing * 2 > total
     }
 }
 
@@ -155,10 +155,10 @@ extension ClusterStatus {
 
     /// The cluster's hit ratio with half, the current and double the memory. Nil if there were no reads or no peer reports estimates.
     var hitRatios: HitRatios? {
-        let all = Self.all(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
+        let totals = Self.all(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
         guard !reports.isEmpty else { return nil }
         return HitRatios(
-            reads: all.readCount, hits: all.hits, lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
+            reads: totals.readCount, hits: totals.hits, lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
             gained: reports.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) })
     }
 
