@@ -168,7 +168,7 @@ final class QuorumCall: Sendable {
 
     /// Sends requests to the remaining voters, because one voter is slow.
     private func queryRemainingVoters() {
-        let step: [Int] = state.withLock { state in
+        let remaining: [Int] = state.withLock { state in
             guard state.outcome == nil else { return [] }
             switch state.work {
             case .read(var read):
@@ -179,7 +179,7 @@ final class QuorumCall: Sendable {
                 return write.queryRemainingVoters()
             }
         }
-        for voter in step { query(voter) }
+        for voter in remaining { query(voter) }
     }
 
     /// Fetches the value from a voter. This runs in a task, because a large value may be queued, and is cancelled when the call finishes.

@@ -197,9 +197,9 @@ struct StrictCache: Consistency, KeyHolder {
     /// Writes to a quorum. All retries reuse the first stamp, because a new one could let this write overwrite a later one.
     func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
         let deadline = quorumDeadline
-        var minted: Stamp?
+        var firstStamp: Stamp?
         let stored = try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
-            let write = QuorumWrite(scheme, voters: voters.count, stamp: minted)
+            let write = QuorumWrite(scheme, voters: voters.count, stamp: firstStamp)
             let outcome = await QuorumCall(
                 self, key, .write(write, content), voters: voters, placement: routing.digest, deadline: deadline
             ).run()
@@ -210,7 +210,7 @@ struct StrictCache: Consistency, KeyHolder {
                     .indeterminate,
                     "Cache \"\(cache.name)\": fewer than \(scheme.ackedBy) voters stored the value (memory is full, the value expired, or "
                         + "the cache is not registered there). Reads may return the new value, the previous one, or a miss.")
-            case .noQuorum(let stamp): minted = stamp ?? minted
+            case .noQuorum(let stamp): firstStamp = stamp ?? firstStamp
             case .cancelled: throw CancellationError()
             case .hit, .miss: break
             }
@@ -220,7 +220,7 @@ struct StrictCache: Consistency, KeyHolder {
             cache.dropNear(key, below: stored)
             return WriteReceipt(stamp: stored, isCacheable: false)
         }
-        if minted == nil { throw noQuorum(to: "write") }
+        if firstStamp == nil { throw noQuorum(to: "write") }
         throw EngineError(
             .indeterminate,
             "Fewer than \(scheme.ackedBy) voters acknowledged the write in time. It may take effect now, later or never.")

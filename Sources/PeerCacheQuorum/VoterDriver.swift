@@ -258,9 +258,9 @@ package final class VoterDriver: Plugin {
         case .pull(let pull):
             let message = Message(.pull(allowsExpired: true), body: PayloadEncoder.pull(pull))
             guard case .body(let body) = await cluster.call(other, message, timeout: Replicator.requestTimeout),
-                let page = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, scheme: scheme) })
+                let batch = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, scheme: scheme) })
             else { return .none }
-            let (result, _) = await replicator.finish(page, from: other)
+            let (result, _) = await replicator.finish(batch, from: other)
             return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
         }
     }

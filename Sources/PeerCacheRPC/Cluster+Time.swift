@@ -24,8 +24,8 @@ extension Cluster {
     /// Returns the remainder of a TTL that started at `stamp`, in milliseconds. It is rounded down so that no copy outlives the TTL.
     package func millisecondsLeft(of ttl: Duration?, since stamp: Stamp) -> UInt64? {
         guard let ttl else { return nil }
-        let whole = UInt64(max(0, ttl.nanosecondsSaturating) / 1_000_000), age = ageMilliseconds(of: stamp)
-        return whole > age ? whole - age : 0
+        let total = UInt64(max(0, ttl.nanosecondsSaturating) / 1_000_000), age = ageMilliseconds(of: stamp)
+        return total > age ? total - age : 0
     }
 
     /// Returns the milliseconds until `expiry`. Rounding up to whole ticks would let a near-cache entry outlive the stored entry.

@@ -80,15 +80,15 @@ package final class PeerLifecycle: Sendable {
 
     /// Records the call to `run()`. Returns `false` if it was already called, or if the peer was stopped first (`wasStoppedBeforeRun`).
     package func start() -> Bool {
-        let starts = transition { phase in
+        let didStart = transition { phase in
             switch phase {
             case .idle: .starting
             case .alone(isRun: false): .alone(isRun: true)
             default: nil
             }
         }
-        if starts { hasRun.store(true, ordering: .releasing) }
-        return starts
+        if didStart { hasRun.store(true, ordering: .releasing) }
+        return didStart
     }
 
     package var wasStoppedBeforeRun: Bool { isStopped && !hasRun.load(ordering: .acquiring) }
@@ -115,12 +115,12 @@ package final class PeerLifecycle: Sendable {
     /// Waits until the peer has stopped or the task is cancelled.
     package func waitUntilStopped() async { await ends.wait { isStopped } }
 
-    /// Moves from `discovering` to `running`, or back if `isFound` is `false`. This has no effect once the peer has begun to stop.
-    package func setJoined(_ isFound: Bool) {
+    /// Moves from `discovering` to `running`, or back if `isJoined` is `false`. This has no effect once the peer has begun to stop.
+    package func setJoined(_ isJoined: Bool) {
         transition { phase in
             switch phase {
-            case .discovering(let transport, _) where isFound: .running(transport)
-            case .running(let transport) where !isFound: .discovering(transport, deadline: nil)
+            case .discovering(let transport, _) where isJoined: .running(transport)
+            case .running(let transport) where !isJoined: .discovering(transport, deadline: nil)
             default: nil
             }
         }
@@ -183,12 +183,12 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    /// Returns the deadline that all waiting operations share. The first operation to wait sets it to `own`.
-    private func sharedDeadline(_ own: Int64) -> Int64 {
+    /// Returns the deadline that all waiting operations share. The first operation to wait sets it to `callerDeadline`.
+    private func sharedDeadline(_ callerDeadline: Int64) -> Int64 {
         phase.withLock { phase in
-            guard case .discovering(let transport, let shared) = phase else { return own }
-            if shared == nil { phase = .discovering(transport, deadline: own) }
-            return min(own, shared ?? own)
+            guard case .discovering(let transport, let shared) = phase else { return callerDeadline }
+            if shared == nil { phase = .discovering(transport, deadline: callerDeadline) }
+            return min(callerDeadline, shared ?? callerDeadline)
         }
     }
 

@@ -265,9 +265,9 @@ package final class RegionLink: Sendable {
                     return .init()
                 }
             }
-            return await group.reduce(into: .init()) { rest, one in
-                rest.clears += one.clears
-                rest.changes += one.changes
+            return await group.reduce(into: .init()) { rest, failed in
+                rest.clears += failed.clears
+                rest.changes += failed.changes
             }
         }
     }
@@ -277,18 +277,18 @@ package final class RegionLink: Sendable {
         _ change: Outbox.Change, of cache: UntypedCache, after response: RegionResponse, _ observer: RemoteRegion
     ) async {
         let key = change.hashedKey
-        var response = response, reply = response
+        var response = response, latestResponse = response
         for _ in 0..<Self.maxValueAttempts {
-            if reply.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
+            if latestResponse.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
             let value = self.value(writtenBy: change, in: cache)
             switch response.next(hasValue: value != nil) {
             case .sendValue(let seen):
-                reply = await observer.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
-                if case .done = reply { return }
-            case .retry(let seen): reply = await observer.invalidate(key, of: cache, seen: seen)
+                latestResponse = await observer.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
+                if case .done = latestResponse { return }
+            case .retry(let seen): latestResponse = await observer.invalidate(key, of: cache, seen: seen)
             case .stop: return
             }
-            if reply != .none { response = reply }
+            if latestResponse != .none { response = latestResponse }
         }
     }
 
@@ -305,9 +305,9 @@ package final class RegionLink: Sendable {
                 if case .changes(let rest)? = undelivered { state.outbox.requeue(rest) }
                 let delivered = batch.without(undelivered.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
                 _ = state.outbox.acknowledge(delivered)
-                let late = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
+                let delay = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
                 // The other region's databases may be just as late as this batch was, so invalidate its buckets again later.
-                if late > Self.lateAfter { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: late, lag: lag, at: now) }
+                if delay > Self.lateAfter { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now) }
             case .buckets:
                 if undelivered == nil {
                     state.dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))

@@ -82,10 +82,10 @@ package final class Regions: Plugin, WriteObserver {
         while links.contains(where: { $0.isReachable && !$0.unacknowledged.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return }
         }
-        let copied = recent.withLock { $0.buckets }
+        let replicatedBuckets = recent.withLock { $0.buckets }
         for link in links {
             var pending = link.unacknowledged
-            if !link.isReachable { pending.formUnion(copied) }
+            if !link.isReachable { pending.formUnion(replicatedBuckets) }
             if pending.isEmpty { continue }
             _ = await cluster.broadcast(Message(.handOffDirtyBuckets, cache: Array(link.name.utf8), body: pending.bytes))
         }

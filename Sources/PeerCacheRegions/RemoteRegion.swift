@@ -21,8 +21,8 @@ struct RemoteRegion: Sendable {
         _ key: HashedKey, of cache: UntypedCache, seen: Stamp = .zero, by content: Content = .tombstone()
     ) async -> RegionResponse {
         // Use the current value's digest, because only the last of several writes matters.
-        let value = cache.storedValue(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
-        let message = cache.message(.invalidateFromRegion(digest: value, expected: seen), key: key.bytes, content: content)
+        let valueDigest = cache.storedValue(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
+        let message = cache.message(.invalidateFromRegion(digest: valueDigest, expected: seen), key: key.bytes, content: content)
         let result = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionResponse> in
             guard case .send(let owner) = step else { return .done(RegionResponse.none) }
             switch await cluster.call(owner, message, timeout: cluster.defaultTimeout) {

@@ -57,8 +57,8 @@ package final class CacheTier: BackingStore {
         }
         let now = cache.cluster.milliseconds
         // If the record comes from an earlier cluster whose clock was ahead, shorten its TTL by the difference.
-        let ahead = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
-        let remaining = end.map { $0 > now + ahead ? $0 - now - ahead : 0 }
+        let skew = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
+        let remaining = end.map { $0 > now + skew ? $0 - now - skew : 0 }
         let isValid =
             cache.acceptsFingerprint(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
         guard remaining != 0, isValid else {
@@ -80,8 +80,8 @@ extension Tier {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
         let ownedKey = OwnedKey(key, of: cache)
-        let expected = state.withLock { state -> (name: String, watermark: TierWatermark?)? in
-            state.link.isUp && !state.outbox.covers(ownedKey) ? (name: state.datasetID, watermark: state.watermarks[cache.index]) : nil
+        let expected = state.withLock { state -> (datasetID: String, watermark: TierWatermark?)? in
+            state.link.isUp && !state.outbox.covers(ownedKey) ? (datasetID: state.datasetID, watermark: state.watermarks[cache.index]) : nil
         }
         guard let expected else { return nil }
         let keys = [names.entry(key.bytes), names.watermarkKey]
@@ -90,12 +90,14 @@ extension Tier {
             markFailed("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
             return nil
         }
-        let storedWatermark = TierWatermark(values[1], in: expected.name)
+        let storedWatermark = TierWatermark(values[1], in: expected.datasetID)
         // The watermark was evicted or changed, for example because other peers found an older dataset. Check it at the next tick.
         if storedWatermark == nil || storedWatermark != expected.watermark { state.withLock { $0.nextWatermarkCheck = .min } }
         guard let watermark = storedWatermark ?? (values[1] == nil ? expected.watermark : nil) else { return nil }
         guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }
-        if case .value(_, _, _, let state) = record.content, state != TierRecord.fingerprint(watermark.datasetID) { return .miss }
+        if case .value(_, _, _, let datasetHash) = record.content, datasetHash != TierRecord.fingerprint(watermark.datasetID) {
+            return .miss
+        }
         return .record(record)
     }
 }

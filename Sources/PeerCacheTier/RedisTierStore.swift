@@ -104,7 +104,7 @@ package final class RedisTierStore: TierBackend {
             if let password = address.password {
                 if let user = address.user { commands.append("AUTH", user, password) } else { commands.append("AUTH", password) }
             }
-            let logins = commands.count
+            let authCount = commands.count
             commands.append("INFO", "server")
             commands.append("INFO", "replication")
             commands.append("SELECT", "\(address.database)")
@@ -112,18 +112,18 @@ package final class RedisTierStore: TierBackend {
             commands.append("DEL", "peercache:1:")
             commands.append("SCRIPT", "LOAD", Self.script)
             let replies = try await connection.send(commands)
-            if let error = replies.prefix(logins).first(where: \.isError) { throw Self.problem(error) }
-            let rest = replies.dropFirst(logins)
+            if let error = replies.prefix(authCount).first(where: \.isError) { throw Self.problem(error) }
+            let rest = replies.dropFirst(authCount)
             var info = try Self.info(rest.prefix(2))
             if Self.isCluster(info) {
                 var clusterQuery = RedisCommands()
                 clusterQuery.append("CLUSTER", "INFO")
                 info.merge(try Self.info(try await connection.send(clusterQuery))) { old, _ in old }
             }
-            let state = try Self.datasetID(info)
+            let datasetID = try Self.datasetID(info)
             if let error = rest.dropFirst(2).first(where: \.isError) { throw Self.problem(error) }
             guard case .bytes(let script)? = rest.last else { throw Self.problem(.null) }
-            return Opened(connection: connection, datasetID: state, script: script)
+            return Opened(connection: connection, datasetID: datasetID, script: script)
         } catch {
             connection.close()
             throw error

@@ -23,16 +23,16 @@ extension Tier {
 
     /// Resends all entries that this peer owns after the dataset has changed. It goes slot by slot, and lets the outbox drain in between.
     func resendAll() {
-        let name: String? = state.withLock { state in
+        let datasetID: String? = state.withLock { state in
             let isReady = state.link.isUp && !state.isCreatingWatermarks && !state.watermarks.isEmpty
             guard isReady, state.resentDatasetID != state.datasetID, !state.isResending else { return nil }
             state.isResending = true
             state.resentDatasetID = state.datasetID
             return state.datasetID
         }
-        guard let name else { return }
+        guard let datasetID else { return }
         let task = tasks.start {
-            let isComplete = await self.resendAll(name)
+            let isComplete = await self.resendAll(datasetID)
             self.state.withLock { state in
                 state.isResending = false
                 if !isComplete { state.resentDatasetID = "" }
@@ -41,7 +41,7 @@ extension Tier {
         if task == nil { state.withLock { ($0.isResending, $0.resentDatasetID) = (false, "") } }
     }
 
-    private func resendAll(_ name: String) async -> Bool {
+    private func resendAll(_ datasetID: String) async -> Bool {
         guard caches.all.contains(where: { part(of: $0) != nil && replicator.store.usage(of: $0.index).entries > 0 }) else { return true }
         for slot in Slot.all where cluster.routing.placement.owner(of: slot) == cluster.me {
             // A slot that is being taken over may still receive newer entries.
@@ -54,7 +54,7 @@ extension Tier {
                 flush()
                 guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return false }
                 // The remaining slots are resent when the store is back.
-                guard state.withLock({ $0.link.isUp && $0.datasetID == name }) else { return false }
+                guard state.withLock({ $0.link.isUp && $0.datasetID == datasetID }) else { return false }
             }
         }
         flush()

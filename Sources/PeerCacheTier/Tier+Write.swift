@@ -15,7 +15,7 @@ extension Tier {
         let caches = caches.all.filter { part(of: $0) != nil }
         // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
         let checkInterval = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
-        let (checked, isMissing, name) = state.withLock { state -> ([UntypedCache], Bool, String) in
+        let (checked, isMissing, datasetID) = state.withLock { state -> ([UntypedCache], Bool, String) in
             let now = ClusterClock.monotonicNanoseconds
             guard state.link.isUp, !state.isCreatingWatermarks else { return ([], false, "") }
             let missing = caches.filter { state.watermarks[$0.index] == nil }
@@ -26,22 +26,22 @@ extension Tier {
         }
         guard !checked.isEmpty else { return }
         let task = tasks.start {
-            await self.ensureWatermarks(checked, name)
+            await self.ensureWatermarks(checked, datasetID)
             if isMissing { self.state.withLock { $0.isCreatingWatermarks = false } }
             self.flush()
         }
         if task == nil, isMissing { state.withLock { $0.isCreatingWatermarks = false } }
     }
 
-    private func ensureWatermarks(_ caches: [UntypedCache], _ name: String) async {
+    private func ensureWatermarks(_ caches: [UntypedCache], _ datasetID: String) async {
         let keys = caches.compactMap { part(of: $0)?.names.watermarkKey }
         guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
-            let stored = TierWatermark(value, in: name), now = cluster.mint(above: .zero)
+            let stored = TierWatermark(value, in: datasetID), now = cluster.mint(above: .zero)
             // The clock may have moved backwards since the cache was registered.
             let since = min(part(of: cache)?.registeredAt ?? now, now)
             let isOtherDataset = state.withLock { state in
-                guard state.datasetID == name else { return false }
+                guard state.datasetID == datasetID else { return false }
                 let known = state.watermarks[cache.index]
                 if let stored, stored.stamp >= known?.stamp ?? .zero {
                     state.watermarks[cache.index] = stored
@@ -56,7 +56,8 @@ extension Tier {
                 // earlier `removeAll`. The new watermark then trusts only entries written since this peer registered the cache.
                 let watermark =
                     known
-                    ?? TierWatermark(stamp: record?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since), datasetID: name)
+                    ?? TierWatermark(
+                        stamp: record?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since), datasetID: datasetID)
                 state.watermarks[cache.index] = watermark
                 state.outbox.clear(cache.index, upTo: watermark.stamp, keepsChanges: true)
                 return false
@@ -113,8 +114,9 @@ extension Tier {
         }
         var entries: [TierWrite] = [], byteCount = 0
         for clear in batch.clears {
-            guard let tier = part(of: caches[clear.cache]), let state = watermarks[clear.cache]?.datasetID else { continue }
-            entries.append((key: tier.names.watermarkKey, value: TierRecord(clear.stamp, .watermark(state: state)).bytes, lifetime: nil))
+            guard let tier = part(of: caches[clear.cache]), let datasetID = watermarks[clear.cache]?.datasetID else { continue }
+            entries.append(
+                (key: tier.names.watermarkKey, value: TierRecord(clear.stamp, .watermark(state: datasetID)).bytes, lifetime: nil))
         }
         for change in batch.changes {
             guard let cache = caches[change.key.cache], let tier = part(of: cache), let watermark = watermarks[change.key.cache] else {

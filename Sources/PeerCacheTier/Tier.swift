@@ -165,13 +165,13 @@ package final class Tier: Plugin {
 
     private func connect() async {
         do {
-            let name = try await store.connect()
+            let datasetID = try await store.connect()
             let isConnected = state.withLock { state in
                 guard state.link.connectingSince != nil, !state.isStopped else { return false }
                 state.link.connected(at: ClusterClock.monotonicNanoseconds)
-                state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != name
-                if state.datasetID != name { state.watermarks = [:] }
-                state.datasetID = name
+                state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != datasetID
+                if state.datasetID != datasetID { state.watermarks = [:] }
+                state.datasetID = datasetID
                 state.nextWatermarkCheck = .min
                 return true
             }

@@ -75,7 +75,7 @@ package struct TierRecord: Sendable, Hashable {
     }
 
     /// Hashes a dataset ID. Each entry carries the hash of the ID in its cache's watermark.
-    package static func fingerprint(_ state: String) -> UInt64 { publicHash(state) }
+    package static func fingerprint(_ datasetID: String) -> UInt64 { publicHash(datasetID) }
 
     private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
         withUnsafeBytes(of: number.bigEndian) { bytes += $0 }
@@ -93,11 +93,11 @@ struct TierWatermark: Sendable, Hashable {
     init(stamp: Stamp, datasetID: String) { (self.stamp, self.datasetID) = (stamp, datasetID) }
 
     /// Decodes the value stored under a cache's watermark key. Returns `nil` if it is missing or belongs to another dataset.
-    /// - Parameter state: The current dataset ID.
-    init?(_ value: [UInt8]?, in state: String) {
+    /// - Parameter currentID: The current dataset ID.
+    init?(_ value: [UInt8]?, in currentID: String) {
         guard let record = value.flatMap(TierRecord.init), case .watermark(let storedID) = record.content else { return nil }
         // Peers running the previous release identify a Redis dataset by its `run_id` alone.
-        guard storedID == state || state.hasPrefix(storedID + RedisTierStore.replication) else { return nil }
+        guard storedID == currentID || currentID.hasPrefix(storedID + RedisTierStore.replication) else { return nil }
         self.init(stamp: record.stamp, datasetID: storedID)
     }
 }

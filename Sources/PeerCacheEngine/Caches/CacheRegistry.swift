@@ -40,18 +40,18 @@ package final class CacheRegistry: Sendable {
         return cache
     }
 
-    package func recordError(_ problem: any Error) { state.withLock { $0.firstError = $0.firstError ?? problem } }
+    package func recordError(_ error: any Error) { state.withLock { $0.firstError = $0.firstError ?? error } }
 
     /// Returns the cache with this name if its types match, and otherwise adds a new cache. The new cache replaces an existing one that is
     /// untyped or that only other peers have registered.
     /// - Parameter make: Creates the cache under the registry's lock. It receives an error if the registration conflicts with another.
     package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
-            let isSame = state.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true
-            if let existing = state.byName[name], !isSame || !types.replaces(existing.types) {
-                if isSame, existing.types == types || types == .untyped { return (existing, false) }
+            let hasSameBytes = state.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true
+            if let existing = state.byName[name], !hasSameBytes || !types.replaces(existing.types) {
+                if hasSameBytes, existing.types == types || types == .untyped { return (existing, false) }
                 let message =
-                    isSame
+                    hasSameBytes
                     ? "Cache \"\(name)\" (\(types)) is already registered with different types (\(existing.types)). Use another name."
                     : "Cache \"\(name)\" is already registered under another Unicode form of the same name. Use the same form for both."
                 return (make(EngineError(.incompatibleCache, message)), false)

@@ -32,23 +32,23 @@ extension UntypedCache {
             // Some slots are being transferred, and the old replica keeps each slot until the new replica has all of it. Two passes
             // therefore find every key: the old replica lists it in the first pass, or the new replica in the second.
             for _ in 0..<2 {
-                guard let more = try await queryMembers(WireListing(next: cursor, slots: incomplete), routing, deadline, maxUnresponsive: 0)
-                else { return nil }
-                for listing in more { page.add(listing, secret, counts: false) }
+                let query = WireListing(next: cursor, slots: incomplete)
+                guard let nextPass = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }
+                for listing in nextPass { page.add(listing, secret, counts: false) }
             }
         }
         let next = page.next, end = next < BucketIndex.count ? next : nil
-        var keys: [[UInt8]] = [], open: [HashedKey] = []
-        for (key, counted) in page.keys where BucketIndex(hash: counted.hash).index < next {
+        var keys: [[UInt8]] = [], unverified: [HashedKey] = []
+        for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < next {
             // If only a few voters listed the key, they may all have missed its removal, so verify it with a quorum read.
-            if let scheme, counted.count <= scheme.copies - scheme.ackedBy {
-                open.append(HashedKey(bytes: key, hash: counted.hash))
+            if let sizes = scheme, tally.count <= sizes.copies - sizes.ackedBy {
+                unverified.append(HashedKey(bytes: key, hash: tally.hash))
             } else {
                 keys.append(key)
             }
         }
-        if !open.isEmpty {
-            let candidates = open
+        if !unverified.isEmpty {
+            let candidates = unverified
             let results = try await loadMany(count: candidates.count) { try await self.consistency.readCached(candidates[$0]) != nil }
             for (position, isCached) in results where isCached { keys.append(candidates[position].bytes) }
         }
@@ -77,17 +77,17 @@ extension UntypedCache {
     }
 
     /// Queries all present members, including this one. Returns `nil` if more than `maxUnresponsive` do not respond under this placement.
-    private func queryMembers(_ wanted: WireListing, _ routing: Routing, _ deadline: Deadline, maxUnresponsive: Int) async throws
+    private func queryMembers(_ query: WireListing, _ routing: Routing, _ deadline: Deadline, maxUnresponsive: Int) async throws
         -> [WireListing]?
     {
-        let value = wanted.bytes
+        let value = query.bytes
         return try await withThrowingTaskGroup(of: WireListing?.self) { group in
             for member in routing.reachableMembers {
                 group.addTask { try await self.queryMembers(member, value, routing.digest, deadline) }
             }
             var listings: [WireListing] = [], unresponsiveCount = 0
             if !cluster.isObserver {
-                if let own = listing(wanted, placement: routing.digest) { listings.append(own) } else { unresponsiveCount += 1 }
+                if let own = listing(query, placement: routing.digest) { listings.append(own) } else { unresponsiveCount += 1 }
             }
             for try await result in group { if let result { listings.append(result) } else { unresponsiveCount += 1 } }
             return unresponsiveCount > maxUnresponsive || listings.isEmpty ? nil : listings
@@ -106,7 +106,7 @@ extension UntypedCache {
     }
 
     /// Lists the keys in the local store, or returns `nil` if this peer has a different placement.
-    func listing(_ wanted: WireListing, placement: UInt64) -> WireListing? {
+    func listing(_ query: WireListing, placement: UInt64) -> WireListing? {
         let routing = cluster.routing
         guard routing.digest == placement else { return nil }
         let copies = scheme?.copies ?? 1
@@ -115,8 +115,8 @@ extension UntypedCache {
             return votes.map { !$0.contains(slot, placement: placement) } ?? (replicator.availability(of: slot) != .owner)
         }
         let listing = store.keys(
-            of: index, from: wanted.next, now: freshness(at: cluster.clock.tick()),
-            isWanted: { slot in wanted.slots.isEmpty ? routing.isReplica(slot, copies: 1) : wanted.slots.contains(slot) },
+            of: index, from: query.next, now: freshness(at: cluster.clock.tick()),
+            isWanted: { slot in query.slots.isEmpty ? routing.isReplica(slot, copies: 1) : query.slots.contains(slot) },
             incomplete: SlotSet(incomplete))
         return cluster.routing.digest == placement ? listing : nil
     }
@@ -126,9 +126,9 @@ extension CacheRequest {
     /// Serves a listing request off the event loop, because it may scan thousands of buckets. The placement must match the caller's,
     /// because two peers that each consider the other to be a slot's owner would both omit the slot.
     func listKeys(under placement: UInt64) {
-        guard let wanted = try? WireListing(message.body) else { return reply.reject(.malformed) }
+        guard let query = try? WireListing(message.body) else { return reply.reject(.malformed) }
         callers.offload(reply.connection) { [cache, reply] in
-            reply.send(cache.listing(wanted, placement: placement).map { .body(ByteBuffer(bytes: $0.bytes)) } ?? cache.cluster.notOwner)
+            reply.send(cache.listing(query, placement: placement).map { .body(ByteBuffer(bytes: $0.bytes)) } ?? cache.cluster.notOwner)
         }
     }
 }

@@ -18,17 +18,17 @@ extension UntypedCache {
     /// - Parameter orExpired: Whether to also return an expired value that is still in its stale window. Its remaining TTL is zero.
     package func storedValue(_ key: HashedKey, orExpired: Bool = false) -> FoundValue? {
         var found: FoundValue?
-        var large = 0
+        var largeByteCount = 0
         _ = key.withView { key in
             visitStored(key, upTo: WireLimits.chunkBytes, orExpired: orExpired, withTags: true) { info, content in
-                guard content.byteCount == info.tagBytes + info.valueBytes else { return large = info.valueBytes }
+                guard content.byteCount == info.tagBytes + info.valueBytes else { return largeByteCount = info.valueBytes }
                 content.withUnsafeBytes { content in
                     let (tags, value) = info.split(content)
                     found = self.found(ByteBuffer(bytes: value), ValueTags(tags) ?? .empty, info)
                 }
             }
         }
-        return large > 0 ? storedLargeValue(key, byteCount: large, orExpired: orExpired) : found
+        return largeByteCount > 0 ? storedLargeValue(key, byteCount: largeByteCount, orExpired: orExpired) : found
     }
 
     private func found(_ bytes: ByteBuffer, _ tags: ValueTags, _ info: EntryInfo) -> FoundValue {

@@ -129,9 +129,9 @@ package final class UntypedCache: Sendable {
     package func key(_ bytes: [UInt8]) -> HashedKey { HashedKey(bytes: bytes, hash: hash(bytes)) }
 
     /// Returns the TTL for a value that is stored now.
-    /// - Parameter named: The TTL that the call or the loader specified, or `nil` to use the cache's TTL with jitter.
-    package func ttl(_ named: Duration?, _ hash: UInt64) -> Duration? {
-        named ?? options.ttl.map { jitter.shorten($0, hash: hash, clock: cluster.clock.reading()) }
+    /// - Parameter explicitTTL: The TTL that the call or the loader specified, or `nil` to use the cache's TTL with jitter.
+    package func ttl(_ explicitTTL: Duration?, _ hash: UInt64) -> Duration? {
+        explicitTTL ?? options.ttl.map { jitter.shorten($0, hash: hash, clock: cluster.clock.reading()) }
     }
 
     package func id(_ hash: UInt64) -> KeyID { KeyID(hash: hash, cache: index) }

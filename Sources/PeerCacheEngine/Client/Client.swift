@@ -74,9 +74,9 @@ extension UntypedCache {
         do {
             try checkSize(value)
             counters.add(.sets)
-            let mark = pendingRemovals.sequenceNumber
+            let sequenceNumber = pendingRemovals.sequenceNumber
             let written = try await consistency.write(.value(value, ttl: ttl, isFill: false, tags: tags), to: key)
-            pendingRemovals.discard(key, of: self, upTo: mark)
+            pendingRemovals.discard(key, of: self, upTo: sequenceNumber)
             return written
         } catch let error as any CodedError where error.kind == .valueTooLarge {
             _ = try await Deadline.limit(to: deadline) { try await consistency.write(removal(by: value), to: key) }
@@ -86,8 +86,8 @@ extension UntypedCache {
 
     package func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> WriteReceipt {
         counters.add(.removes)
-        let mark = pendingRemovals.sequenceNumber, written = try await consistency.write(.tombstone(version: version), to: key)
-        pendingRemovals.discard(key, of: self, upTo: mark)
+        let sequenceNumber = pendingRemovals.sequenceNumber, written = try await consistency.write(.tombstone(version: version), to: key)
+        pendingRemovals.discard(key, of: self, upTo: sequenceNumber)
         return written
     }
 }
@@ -114,7 +114,7 @@ package struct KeyClient {
         var now = ClusterClock.monotonicNanoseconds
         var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit), event = CallerOperation.Event.started
         let deadline = cluster.makeDeadline(at: operation.deadline)
-        var digest: UInt64 = 0, problem: (any Error)?
+        var digest: UInt64 = 0, lastError: (any Error)?
         while true {
             let routing = cluster.routing, owner = routing.owner(hash)
             let step = operation.next(after: event, owner: owner, now: now)
@@ -124,7 +124,7 @@ package struct KeyClient {
                 do {
                     switch try await attempt(step, routing, deadline) {
                     case .done(let result): return result
-                    case .failed(let next, let error): (event, problem) = (next, error)
+                    case .failed(let next, let error): (event, lastError) = (next, error)
                     }
                 } catch { throw operation.isAmbiguous ? Self.indeterminate(error) : error }
             case .wait(let other, let nanoseconds):
@@ -132,7 +132,7 @@ package struct KeyClient {
                     wasSignalled: await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds)))
                 try Task.checkCancellation()
             case .fail:
-                let error: any Error = owner == nil ? noOwnerError : problem ?? noOwnerError
+                let error: any Error = owner == nil ? noOwnerError : lastError ?? noOwnerError
                 throw operation.isAmbiguous ? Self.indeterminate(error) : error
             }
             now = ClusterClock.monotonicNanoseconds
@@ -155,9 +155,9 @@ package struct KeyClient {
 
     /// Handles a `notOwner` response. If the other peer has a different placement, the two synchronize their member lists.
     package func refused(under placement: UInt64, by other: PeerID, _ routing: Routing) -> CallerOperation.Event {
-        let isAgreed = placement == routing.digest
-        if !isAgreed { cluster.synchronize(with: other) }
-        return .refused(isAgreed: isAgreed)
+        let hasSamePlacement = placement == routing.digest
+        if !hasSamePlacement { cluster.synchronize(with: other) }
+        return .refused(isAgreed: hasSamePlacement)
     }
 }
 

@@ -11,10 +11,10 @@ extension UntypedCache {
     /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
     /// - Parameters:
     ///   - deadline: A monotonic time in nanoseconds. An operation starts only if `now + 2 * longestDurationSoFar < deadline`.
-    ///   - find: The operation, which receives the index of a key.
+    ///   - operation: The operation, which receives the index of a key.
     /// - Returns: The results with their indices, in no particular order.
     package func loadMany<Output: Sendable>(
-        count: Int, until deadline: Int64 = .max, _ find: @escaping @Sendable (Int) async throws -> Output
+        count: Int, until deadline: Int64 = .max, _ operation: @escaping @Sendable (Int) async throws -> Output
     ) async throws -> [(Int, Output)] {
         try await withThrowingTaskGroup(of: (Int, Result<Output, any Error>, elapsed: Int64).self) { group in
             var limiter = LoadLimiter(count: count, batch: loader?.batchSize ?? 1), results: [(Int, Output)] = [], slowest: Int64 = 0
@@ -24,7 +24,7 @@ extension UntypedCache {
                 while slowest == 0 || ClusterClock.monotonicNanoseconds &+ 2 * slowest < deadline, let index = limiter.start() {
                     group.addTask {
                         let startedAt = ClusterClock.monotonicNanoseconds, result: Result<Output, any Error>
-                        do { result = .success(try await find(index)) } catch { result = .failure(error) }
+                        do { result = .success(try await operation(index)) } catch { result = .failure(error) }
                         return (index, result, ClusterClock.monotonicNanoseconds - startedAt)
                     }
                 }
@@ -205,11 +205,11 @@ extension PrimaryBackupCache {
         _ response: Response, _ batch: Batch, _ requests: inout OwnerRequests, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
         _ results: inout [BatchResult]
     ) {
-        guard case .values(let block, let nearNumber) = response else { return }
+        guard case .values(let body, let nearNumber) = response else { return }
         let isCacheable = cache.usesNear && cache.coherence.mayCache(nearNumber, from: requests.owner)
 
         var hits = 0, misses = 0, isUnloaded = false
-        block.withUnsafeReadableBytes { bytes in
+        body.withUnsafeReadableBytes { bytes in
             for item in WireItems(bytes) where item.index < batch.indices.count {
                 let index = batch.indices[batch.indices.startIndex + item.index]
                 guard let range = item.value else {
@@ -221,16 +221,16 @@ extension PrimaryBackupCache {
                     results[index] = .absent
                     continue
                 }
-                guard let value = block.getSlice(at: block.readerIndex + range.lowerBound, length: range.count) else { continue }
+                guard let value = body.getSlice(at: body.readerIndex + range.lowerBound, length: range.count) else { continue }
                 hits += 1
-                guard isCacheable, let lifetime = item.metadata else {
+                guard isCacheable, let metadata = item.metadata else {
                     results[index] = .bytes(value)
                     continue
                 }
                 // Copy the value, so that its near-cache entry does not retain the whole response buffer.
-                let copy = ByteBuffer(bytes: value.readableBytesView)
+                let ownedBytes = ByteBuffer(bytes: value.readableBytesView)
                 let found = FoundValue(
-                    bytes: copy, stamp: lifetime.stamp, ttlMilliseconds: lifetime.ttlMilliseconds, source: .peer, tags: lifetime.tags)
+                    bytes: ownedBytes, stamp: metadata.stamp, ttlMilliseconds: metadata.ttlMilliseconds, source: .peer, tags: metadata.tags)
                 results[index] = .cacheable(BatchValue(found, keys.key(index), tokens?[index]))
             }
         }

@@ -29,12 +29,12 @@ extension UntypedCache {
     package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
         let deadline = deadline(of: pairs, since: start), unwritten = await sendMany(pairs, ttl: ttl, .none, until: deadline)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
-            for one in unwritten {
+            for entry in unwritten {
                 group.addTask {
-                    do { try await self.write(pairs[one.index], ttl: ttl, .none, until: deadline) } catch {
-                        return (one.index, self.recordFailure(one.mayBeWritten ? KeyClient.indeterminate(error) : error))
+                    do { try await self.write(pairs[entry.index], ttl: ttl, .none, until: deadline) } catch {
+                        return (entry.index, self.recordFailure(entry.mayBeWritten ? KeyClient.indeterminate(error) : error))
                     }
-                    return (one.index, nil)
+                    return (entry.index, nil)
                 }
             }
             var errors = [(any Error)?](repeating: nil, count: pairs.count)
@@ -64,31 +64,31 @@ extension UntypedCache {
     }
 
     private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [UnwrittenPair] {
-        let isSimple = votes == nil && options.ackedBy == 1 && backingStore == nil && !types.isVersioned && pairs.count > 1
-        guard isSimple else { return pairs.indices.map(UnwrittenPair.init) }
+        let canBatch = votes == nil && options.ackedBy == 1 && backingStore == nil && !types.isVersioned && pairs.count > 1
+        guard canBatch else { return pairs.indices.map(UnwrittenPair.init) }
         let routing = cluster.routing
-        var shares: [(owner: PeerID, indices: [Int])] = [], left: [UnwrittenPair] = [], own: [Int] = []
+        var indicesByOwner: [(owner: PeerID, indices: [Int])] = [], retries: [UnwrittenPair] = [], own: [Int] = []
         for (index, pair) in pairs.enumerated() {
             guard let owner = routing.owner(pair.key.hash), pair.byteCount < min(WireLimits.chunkBytes / 4, cluster.valueBytesMax) else {
-                left.append(UnwrittenPair(index))
+                retries.append(UnwrittenPair(index))
                 continue
             }
             if owner == routing.me {
                 own.append(index)
-            } else if let position = shares.firstIndex(where: { $0.owner == owner }) {
-                shares[position].indices.append(index)
+            } else if let position = indicesByOwner.firstIndex(where: { $0.owner == owner }) {
+                indicesByOwner[position].indices.append(index)
             } else {
-                shares.append((owner, [index]))
+                indicesByOwner.append((owner, [index]))
             }
         }
         let callTimeout = RequestTimeout(cluster.makeDeadline(at: deadline))
         return await withTaskGroup(of: [UnwrittenPair].self) { group in
-            for (owner, indices) in shares {
+            for (owner, indices) in indicesByOwner {
                 group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, callTimeout) }
             }
-            left += await storeMany(own, of: pairs, ttl: ttl, jitter)
-            for await more in group { left += more }
-            return left
+            retries += await storeMany(own, of: pairs, ttl: ttl, jitter)
+            for await ownerRetries in group { retries += ownerRetries }
+            return retries
         }
     }
 
@@ -106,7 +106,7 @@ extension UntypedCache {
                 }
                 (replicaIDs, byteCount) = ([], 0)
             }
-            let key = pairs[index].key, mark = pendingRemovals.sequenceNumber
+            let key = pairs[index].key, sequenceNumber = pendingRemovals.sequenceNumber
             byteCount += pairs[index].byteCount
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: cluster.clock.reading()) }
             let content = pairs[index].value.map { Content.value($0, ttl: pairTTL, isFill: false) } ?? .tombstone()
@@ -118,7 +118,7 @@ extension UntypedCache {
             // Journal the write, because a replica may have missed it, and this peer may be partitioned before that is repaired.
             if !stored.others.isEmpty { writes.journal.record(key, of: self, stored.stamp, at: cluster.me) }
             for replica in stored.others where !replicaIDs.contains(replica) { replicaIDs.append(replica) }
-            pendingRemovals.discard(key, of: self, upTo: mark)
+            pendingRemovals.discard(key, of: self, upTo: sequenceNumber)
             counters.add(content.isRemoval ? .removes : .sets)
         }
         _ = await waitForReplicas(replicaIDs)
@@ -142,9 +142,9 @@ extension UntypedCache {
         _ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: RequestTimeout
     ) async -> [UnwrittenPair] {
         let isRemoval = pairs[0].value == nil
-        var rest = indices[...], left: [UnwrittenPair] = []
+        var rest = indices[...], retries: [UnwrittenPair] = []
         while !rest.isEmpty {
-            if replicator.lease.isCutOff(from: owner) { return left + rest.map(UnwrittenPair.init) }
+            if replicator.lease.isCutOff(from: owner) { return retries + rest.map(UnwrittenPair.init) }
             var bytes: [UInt8] = [], count = 0
             for index in rest.prefix(WireLimits.keysMax) {
                 let pair = pairs[index]
@@ -155,7 +155,7 @@ extension UntypedCache {
                 dropNear(pair.key, below: nil)
                 count += 1
             }
-            let mark = pendingRemovals.sequenceNumber
+            let sequenceNumber = pendingRemovals.sequenceNumber
             let response = await writes.fence.attempt(at: cluster.clock) { start, fence in
                 let request = Request.writeMany(start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
                 return await cluster.call(owner, message(request, body: bytes), timeout: callTimeout)
@@ -165,22 +165,22 @@ extension UntypedCache {
                 if case .unanswered(let failure) = response, [.closed, .timedOut].contains(failure) {
                     for position in 0..<count { unwritten[position].mayBeWritten = true }
                 }
-                return left + unwritten
+                return retries + unwritten
             }
             for (index, isSkipped) in zip(rest, skipped.readableBytesView) {
                 guard isSkipped == 0 else {
-                    left.append(UnwrittenPair(index))
+                    retries.append(UnwrittenPair(index))
                     continue
                 }
                 let key = pairs[index].key
                 // The batch's first stamp is at or below this write's stamp, and above the key's previous entry.
                 PrimaryBackupCache(cache: self).acknowledged(key, firstStamp, by: owner)
                 dropNear(key, below: nil)
-                pendingRemovals.discard(key, of: self, upTo: mark)
+                pendingRemovals.discard(key, of: self, upTo: sequenceNumber)
                 counters.add(isRemoval ? .removes : .sets)
             }
             rest = rest.dropFirst(count)
         }
-        return left
+        return retries
     }
 }

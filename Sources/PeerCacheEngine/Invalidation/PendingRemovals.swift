@@ -109,13 +109,13 @@ package final class PendingRemovals: Sendable {
     var sequenceNumber: UInt64 { last.load(ordering: .relaxed) }
 
     /// Drops a key's pending invalidation, because a later write has replaced the value.
-    /// - Parameter mark: The sequence number from before the write. An invalidation that was queued after it stays pending.
-    package func discard(_ key: HashedKey, of cache: UntypedCache, upTo mark: UInt64) {
+    /// - Parameter lastNumber: The sequence number from before the write. An invalidation that was queued after it stays pending.
+    package func discard(_ key: HashedKey, of cache: UntypedCache, upTo lastNumber: UInt64) {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned { return }
         change { state in
             let item = Item.key(OwnedKey(key, of: cache))
-            if let number = state.items[item], number <= mark { drop(item, &state) }
+            if let number = state.items[item], number <= lastNumber { drop(item, &state) }
         }
     }
 

@@ -125,10 +125,10 @@ extension UntypedCache {
                 return nil
             }
             return await withCheckedContinuation { continuation in
-                let isAwaited = loads.deliver(end, by: lease.number) {
+                let isDelivered = loads.deliver(end, by: lease.number) {
                     continuation.resume(returning: $0.hasFailed ? self.staleValue(key, known: known) : nil)
                 }
-                if !isAwaited { continuation.resume(returning: end.isFailure ? staleValue(key, known: known) : nil) }
+                if !isDelivered { continuation.resume(returning: end.isFailure ? staleValue(key, known: known) : nil) }
             }
         case .remote(let owner):
             let end = end.limited(to: cluster.valueBytesMax)
@@ -227,11 +227,11 @@ extension CacheRequest {
             loads.abandon(number)
             return reply.send(.ok)
         }
-        let isAwaited = loads.deliver(end, by: number) { result in
+        let isDelivered = loads.deliver(end, by: number) { result in
             guard result.hasFailed else { return reply.send(.ok) }
             guard let found = cache.staleValue(key, known: known) else { return reply.send(.loadFailed()) }
             reply.send(.value(found.withTags(if: reply.acceptsTags)))
         }
-        if !isAwaited { reply.reject(.forgotten) }
+        if !isDelivered { reply.reject(.forgotten) }
     }
 }

@@ -36,9 +36,9 @@ extension UntypedCache {
         for sample in samples { hotKeys.add(HotKeys.Key(cache: index, bytes: sample.key), weight: count) }
         cluster.tasks.start {
             for sample in samples {
-                guard let ownerValue = await self.ownerClock(sample.key) else { continue }
+                guard let latestClock = await self.ownerClock(sample.key) else { continue }
                 // Count staleness first, so that a reader of the counters that sees the sample also sees whether it was stale.
-                if ownerValue > sample.clock, ownerValue <= sample.hit { self.counters.add(.nearStale) }
+                if latestClock > sample.clock, latestClock <= sample.hit { self.counters.add(.nearStale) }
                 self.counters.add(.nearSamples)
             }
         }

@@ -10,25 +10,25 @@ extension KeyOwner {
         for (index, bytes) in keys.enumerated() {
             if index % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[index...].prefix(ByteStore.prefetchBatchSize)) }
             let key = KeyView(bytes: bytes, hash: hashes[index])
-            var due: Stamp?
+            var refreshStamp: Stamp?
             let outcome = read(key.hash, routing) {
                 let isStored = cache.visitStored(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
                     info, content, near in
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
                     if usesNear { items.note(near: near) }
-                    if cache.isRefreshDue(key.hash, info) { due = info.stamp }
-                    var lifetime =
+                    if cache.isRefreshDue(key.hash, info) { refreshStamp = info.stamp }
+                    var metadata =
                         usesNear ? WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
                     content.withUnsafeBytes { content in
                         let (tags, value) = info.split(content)
-                        if withTags, !tags.isEmpty { lifetime?.tags = ValueTags(tags) ?? .tooMany }
-                        items.append(index, value, lifetime)
+                        if withTags, !tags.isEmpty { metadata?.tags = ValueTags(tags) ?? .tooMany }
+                        items.append(index, value, metadata)
                     }
                 }
                 return isStored ? () : nil
             }
             switch outcome {
-            case .found: if let due { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: due) }
+            case .found: if let refreshStamp { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: refreshStamp) }
             case .takingOver, .refused: break  // The caller will retry this key individually.
             case .needsLoad: missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))
             case .absent: items.append(unloaded: index)
@@ -83,10 +83,10 @@ extension KeyOwner {
         // The caller journals all writes under the first stamp, so a replication round must not end in the middle of the batch.
         let bufferIndex = cache.writes.copies.beginWrite()
         defer { cache.writes.copies.ended(bufferIndex) }
-        var first = Stamp.zero, left: [UInt8] = []
+        var first = Stamp.zero, skipped: [UInt8] = []
         for (key, value) in WirePairs(request.message.body) {
             guard value.count <= cluster.valueBytesMax else {
-                left.append(1)  // The caller retries this pair individually, and gets the error then.
+                skipped.append(1)  // The caller retries this pair individually, and gets the error then.
                 continue
             }
             let key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
@@ -95,10 +95,10 @@ extension KeyOwner {
             let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, start: start)
             let stored = writeNow(write, to: key)
             if first == .zero { first = stored.stamp }
-            left.append(stored.status == .ok || stored.status == .superseded ? 0 : 1)
+            skipped.append(stored.status == .ok || stored.status == .superseded ? 0 : 1)
         }
-        cache.counters.add(.served, UInt64(left.count))
-        request.reply.send(.writtenMany(skipped: ByteBuffer(bytes: left), firstStamp: first))
+        cache.counters.add(.served, UInt64(skipped.count))
+        request.reply.send(.writtenMany(skipped: ByteBuffer(bytes: skipped), firstStamp: first))
     }
 }
 
@@ -123,9 +123,9 @@ private struct BatchItems: Sendable {
 
     mutating func append(unloaded index: Int) { WireItems.append(unloaded: index, to: &bytes) }
 
-    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ lifetime: WireItem.NearCacheMetadata?) {
-        if bytes.count + value.count + (lifetime?.tags.bytes.count ?? 0) <= Self.bytesMax {
-            WireItems.append(index, value, lifetime, to: &bytes)
+    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.NearCacheMetadata?) {
+        if bytes.count + value.count + (metadata?.tags.bytes.count ?? 0) <= Self.bytesMax {
+            WireItems.append(index, value, metadata, to: &bytes)
         }
     }
 
@@ -138,9 +138,9 @@ private struct BatchItems: Sendable {
         switch result {
         case .value(let loaded):
             let tags = withTags ? loaded.tags : .empty
-            let lifetime =
+            let metadata =
                 near == nil ? nil : WireItem.NearCacheMetadata(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
-            loaded.bytes.withUnsafeReadableBytes { append(index, $0, lifetime) }
+            loaded.bytes.withUnsafeReadableBytes { append(index, $0, metadata) }
         case .absent: if hasLoader { WireItems.append(absent: index, to: &bytes) } else { append(unloaded: index) }
         case .lease, .tooLarge, .notServing, .refused, .failed: break
         }

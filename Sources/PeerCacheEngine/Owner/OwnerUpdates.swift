@@ -1,8 +1,10 @@
 /// The owner's side of `update` and of transactions: a caller reads a key, and writes it if the key has not changed in between.
 extension KeyOwner {
     func serveReadForUpdate(_ request: CacheRequest, isReadOnly: Bool, wantsUpdateLock: Bool) {
-        let key = request.key, reply = request.reply, queues = !isReadOnly && (wantsUpdateLock || !cache.updateQueue.isIdle)
-        let outcome = read(request.hash, cluster.routing) { !queues && request.respondWithStoredValue(else: .overtaken) ? () : nil }
+        let key = request.key, reply = request.reply, needsUpdateLock = !isReadOnly && (wantsUpdateLock || !cache.updateQueue.isIdle)
+        let outcome = read(request.hash, cluster.routing) {
+            !needsUpdateLock && request.respondWithStoredValue(else: .overtaken) ? () : nil
+        }
         switch outcome {
         case .takingOver:
             cache.replicator.prioritize(key.slot)
@@ -11,12 +13,12 @@ extension KeyOwner {
         case .found, .absent, .needsLoad: cache.counters.add(.served)
         }
         if case .found = outcome { return }
-        let end = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
+        let deadline = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
         request.callers.start(reply) {
-            let lockToken = queues ? await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
+            let lockToken = needsUpdateLock ? await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
             guard var versioned = await readForUpdate(at: key, updateLock: lockToken) else { return reply.send(cluster.notOwner) }
             // Release the update lock if the caller timed out while waiting for it.
-            if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.release(key.bytes, versioned.updateLock) }
+            if ClusterClock.monotonicNanoseconds > deadline { cache.updateQueue.release(key.bytes, versioned.updateLock) }
             versioned.found = versioned.found?.withTags(if: reply.acceptsTags)
             reply.send(.versionedValue(versioned))
         }

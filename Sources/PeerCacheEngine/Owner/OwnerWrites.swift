@@ -136,11 +136,11 @@ extension KeyOwner {
         defer { if let versioned = write.versionedValue { cache.updateQueue.release(key.bytes, versioned.updateLock) } }
         // A locked key needs no compare-and-set, which would fail whenever an eviction raises the watermark.
         let lockToken = write.versionedValue?.updateLock, isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
-        let seen = isLocked ? nil : write.versionedValue?.latestKnownStamp
+        let expected = isLocked ? nil : write.versionedValue?.latestKnownStamp
         var isBlocked = false
         var decision =
             write.olderThan.map { OwnerWrite(removingOlderThan: $0) }
-            ?? OwnerWrite(ackedBy: cache.options.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: seen)
+            ?? OwnerWrite(ackedBy: cache.options.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: expected)
         guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else { return Stored(step: .refuse) }
         let observers = cache.observers.filter { $0.observes(write, in: cache) }
         let (result, stamp) = key.withView { view in

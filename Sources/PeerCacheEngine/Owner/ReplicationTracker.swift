@@ -44,14 +44,14 @@ package final class ReplicationTracker: Sendable {
     package func tick() {
         // Set the flag before reading the round. Otherwise, this call could check a round that just ended and wrongly complete the next.
         guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
-        let copies = progress.withLock { progress in
+        let sentInRound = progress.withLock { progress in
             // The clock is read under the lock, so every write that begins later gets a higher stamp.
             progress.beginRound(clock: cluster.clock.mint(above: 0))
             return progress.sentInRound
         }
-        guard let copies else { return isChecking.store(false, ordering: .releasing) }
+        guard let sentInRound else { return isChecking.store(false, ordering: .releasing) }
         let isStarted = cluster.tasks.start { [self] in
-            for (replica, _) in copies {
+            for (replica, _) in sentInRound {
                 let isAnswered = await replicatedThrough(at: replica) != nil, count = cluster.directory.connectionCount(to: replica)
                 let missed = self.progress.withLock { $0.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: count) }
                 if let missed { replicator.missed(missed, by: replica) }

@@ -206,12 +206,14 @@ package final class SingleFlight: Sendable {
     /// Sets a soft timeout, after which the waiter receives a fallback result. The load continues if `continuesWithoutWaiters` is set.
     /// - Parameter fallback: Returns the fallback result, or `nil` if there no longer is one, in which case the waiter keeps waiting.
     package func setSoftTimeout(_ id: WaiterID, to softTimeout: Duration, else fallback: @escaping @Sendable () -> LoadResult?) {
-        let end = { @Sendable [self] in
+        let timeOut = { @Sendable [self] in
             guard state.withLock({ $0.waiting[id] != nil }), let result = fallback() else { return }
             leave(id, with: result, isHolder: false)
         }
         // If too many tasks are running to start a timer, time out immediately.
-        guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: softTimeout)) != nil { end() } }) else { return end() }
+        guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: softTimeout)) != nil { timeOut() } }) else {
+            return timeOut()
+        }
         let isAnswered = state.withLock { state in
             state.waiting[id]?.timer = timer
             return state.waiting[id] == nil
@@ -252,7 +254,7 @@ package final class SingleFlight: Sendable {
     /// Resumes a load with the outcome that the holder of its lease has reported.
     /// - Parameter waiter: Receives the final result of the load.
     /// - Returns: `false` if another holder reported first or the load has timed out. In that case, `waiter` is not called.
-    func deliver(_ end: LoadLease.Outcome, by holder: WaiterID, waiter: Waiter?) -> Bool {
+    func deliver(_ outcome: LoadLease.Outcome, by holder: WaiterID, waiter: Waiter?) -> Bool {
         let now = clock.nowForLoads()
         let load = state.withLock { state -> CheckedContinuation<LoadLease.Outcome?, Never>? in
             guard let lease = state.coalescer.lease(of: holder), let granted = state.grants.removeValue(forKey: lease) else { return nil }
@@ -260,7 +262,7 @@ package final class SingleFlight: Sendable {
             state.coalescer.handle(.delivered(by: holder, waiter: waiter.map { state.enter($0) }), now: now, into: &effects)
             return granted.load
         }
-        load?.resume(returning: end)
+        load?.resume(returning: outcome)
         return load != nil
     }
 

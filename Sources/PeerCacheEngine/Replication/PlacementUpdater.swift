@@ -130,11 +130,11 @@ package final class PlacementUpdater: Sendable {
     /// cancelled, and lets operations proceed whenever a peer that holds slots is known.
     package func followDiscovery(_ transport: PeerTransport) async {
         guard cluster.isObserver else {
-            let isFound = await cluster.changes.wait {
+            let hasJoined = await cluster.changes.wait {
                 !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
             }
-            if isFound { replicator.lease.update { $0.join(now: $1) } }
-            return cluster.lifecycle.setJoined(isFound)
+            if hasJoined { replicator.lease.update { $0.join(now: $1) } }
+            return cluster.lifecycle.setJoined(hasJoined)
         }
         while !Task.isCancelled {
             if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) { cluster.lifecycle.setJoined(true) }

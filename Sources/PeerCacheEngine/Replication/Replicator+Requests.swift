@@ -49,14 +49,14 @@ extension Replicator {
         let response = await cluster.call(other, Message(request, body: PayloadEncoder.pull(pull)), timeout: Self.transferTimeout)
         if case .rejected(.notHolder) = response { return .noCopy }
         if case .notOwner = response { return .placementMismatch }
-        guard case .body(let page) = response else { return .none }
+        guard case .body(let batch) = response else { return .none }
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         var modes: [Slot: BatchMode] = [:]
         let applied = state.withLock { state -> TransferBatchResult? in
             // The routing table determines which caches this peer replicates, and it is published slightly after the machine's update.
             guard cluster.routing.digest == placement else { return nil }
             modes = state.machine.batchModes(of: call)
-            return page.withUnsafeReadableBytes { slotExchange.apply($0, request: pull, modes: modes) }
+            return batch.withUnsafeReadableBytes { slotExchange.apply($0, request: pull, modes: modes) }
         }
         guard let applied else { return .placementMismatch }
         let (result, isComplete) = await finish(applied, from: other)
@@ -66,8 +66,8 @@ extension Replicator {
     }
 
     /// Fetches the values that were too large for a transfer batch, and then raises the watermarks of their buckets.
-    package func finish(_ page: TransferBatchResult, from other: PeerID) async -> (TransferBatchResult, isComplete: Bool) {
-        var result = page, isComplete = true
+    package func finish(_ batch: TransferBatchResult, from other: PeerID) async -> (TransferBatchResult, isComplete: Bool) {
+        var result = batch, isComplete = true
         cluster.counters.add(.bytesPulled, UInt64(result.bytes))
         for deferred in result.deferred {
             if let bytes = await fetch(deferred, from: other) { result.bytes += bytes } else { isComplete = false }
@@ -81,17 +81,17 @@ extension Replicator {
     private func fetch(_ deferred: TransferBatchResult.Deferred, from other: PeerID) async -> Int? {
         let (key, stamp, version) = (deferred.key, deferred.stamp, deferred.version)
         guard let cache = caches.byIndex[key.cache] else { return 0 }
-        let wanted = cache.key(key.bytes), hash = wanted.hash
+        let hashedKey = cache.key(key.bytes), hash = hashedKey.hash
         var fetched = UntypedCache.Fetched.unknown
         // Retry, because a request can time out behind many other large values.
         for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
-            fetched = await cache.fetch(wanted, from: other, timeout: Self.requestTimeout, orExpired: true)
+            fetched = await cache.fetch(hashedKey, from: other, timeout: Self.requestTimeout, orExpired: true)
             guard case .unknown = fetched else { break }
             guard (try? await ClusterClock.sleep(for: .milliseconds(50))) != nil else { break }
         }
         if case .found(let found) = fetched, (cache.version(of: found), found.stamp) >= (version, stamp) {
             let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.ttl(of: found)
-            cache.applyReplicated(found, as: wanted, ttl: ttl)
+            cache.applyReplicated(found, as: hashedKey, ttl: ttl)
             return found.bytes.readableBytes
         }
         // Reject late writes up to this stamp. If the peer did not respond, stop just below it, so that the value can still arrive.
@@ -136,12 +136,12 @@ extension Replicator {
     private func repair(_ bucket: BucketIndex, _ other: PeerID) async -> ReplicaMachine.Response {
         guard let slot = Slot(index: bucket.slot) else { return .none }
         let message = Message(.pull(), body: PayloadEncoder.pull(PullRequest(only: bucket)))
-        guard case .body(let page) = await cluster.call(other, message, timeout: Self.requestTimeout),
+        guard case .body(let batch) = await cluster.call(other, message, timeout: Self.requestTimeout),
             let connection = cluster.directory.connection(to: other)
         else { return .none }
         let caches = caches.byIndex
         var allSent = true
-        let result = page.withUnsafeReadableBytes { bytes in
+        let result = batch.withUnsafeReadableBytes { bytes in
             slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
                 guard let cache = caches[id.cache] else { return }
                 let isSent = connection.post(cache.message(.replicate(info.stamp), key: Array(key), content: Content(info, value)))

@@ -3,7 +3,7 @@ extension Replicator {
     func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
         let reply = message.reply, requester = reply.connection.peer
         /// If `body` returns nil, the request is refused and its sender asks again later.
-        func answerLater(_ body: @escaping @Sendable () -> [UInt8]?) {
+        func respondInTask(_ body: @escaping @Sendable () -> [UInt8]?) {
             callers.offload(reply.connection) { [cluster] in reply.send(body().map { .body(ByteBuffer(bytes: $0)) } ?? cluster.notOwner) }
         }
         do throws(WireError) {
@@ -11,15 +11,15 @@ extension Replicator {
             case .slotReport(let placement):
                 // Report only under the same placement, which guarantees that this peer accepts no more writes for the slots it has lost.
                 let (slots, isMissed) = try PayloadDecoder.reportRequest(message.body), deadline = message.deadline
-                answerLater { [self] in
+                respondInTask { [self] in
                     guard cluster.routing.digest == placement else { return nil }
                     if isMissed { handle(.missed(slots, reportedBy: requester)) }
                     return respond(to: slots, of: requester, placement: placement, until: deadline).map { slotExchange.encode($0) }
                 }
             case .compare:
-                let others = try PayloadDecoder.compare(message.body)
-                answerLater { [self] in
-                    comparing { PayloadEncoder.differences(slotExchange.differences(from: others, of: requester, isComparable: $0)) }
+                let summaries = try PayloadDecoder.compare(message.body)
+                respondInTask { [self] in
+                    comparing { PayloadEncoder.differences(slotExchange.differences(from: summaries, of: requester, isComparable: $0)) }
                 }
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PayloadDecoder.pull(message.body)
@@ -40,7 +40,7 @@ extension Replicator {
 
     /// - Parameter isValid: Called after the batch has been read. If it returns `false`, the other peer must retry.
     private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isValid: () -> Bool = { true }) {
-        guard let page = slotExchange.transferBatch(pull, withExpired: withExpired, since: since) else { return reply.reject(.notHolder) }
-        reply.send(isValid() ? .body(ByteBuffer(bytes: page)) : .rejected(.overloaded))
+        guard let batch = slotExchange.transferBatch(pull, withExpired: withExpired, since: since) else { return reply.reject(.notHolder) }
+        reply.send(isValid() ? .body(ByteBuffer(bytes: batch)) : .rejected(.overloaded))
     }
 }

@@ -25,20 +25,20 @@ package struct CacheRequest {
         usesNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
         else missStatus: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) -> Bool {
-        var isAnswered = false, largeBytes = 0, due: Stamp?
+        var isAnswered = false, largeBytes = 0, refreshStamp: Stamp?
         let withTags = message.wantsTags, reader = usesNear ? reply.connection.peer : nil, now = cache.cluster.clock.tick()
         _ = cache.visitStored(view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: withTags) {
             info, content, near in
             guard isStillValid() else { return }
             isAnswered = true
-            if refreshes, cache.isRefreshDue(hash, info) { due = info.stamp }
+            if refreshes, cache.isRefreshDue(hash, info) { refreshStamp = info.stamp }
             guard content.byteCount == info.valueBytes + (withTags ? info.tagBytes : 0) else { return largeBytes = info.valueBytes }
             content.withUnsafeBytes { bytes in
                 let (tags, value) = withTags ? info.split(bytes) : (UnsafeRawBufferPointer.empty, bytes)
                 reply.send(borrowed: value, tags: tags, stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info), nearNumber: near)
             }
         }
-        if let due { cache.refresh(key, above: due) }
+        if let refreshStamp { cache.refresh(key, above: refreshStamp) }
         guard largeBytes > 0 else { return isAnswered }
         if isSmall { return false }
         cache.respondWithLargeValue(
