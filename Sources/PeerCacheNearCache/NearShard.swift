@@ -88,9 +88,7 @@ struct NearShard {
 
     /// Returns the position of a key's record, even if the record has expired or is stale.
     func position(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Int? {
-        if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUnchanged: { true }) {
-            return position
-        }
+        if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUnchanged: { true }) { return position }
         return nil
     }
 

@@ -151,9 +151,7 @@ extension NearStore {
     private static let evictionsPerLock = 64
 
     /// Returns whether an entry costs at most `costMax / 8`. This cap keeps one insertion from emptying the store.
-    private func isAllowed(_ charge: Int) -> Bool {
-        charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0
-    }
+    private func isAllowed(_ charge: Int) -> Bool { charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0 }
 
     /// Reserves capacity for one entry under both limits, or reserves nothing. The limits are never exceeded, even briefly.
     private func reserve(_ charge: Int) -> Bool {
@@ -189,8 +187,7 @@ extension NearStore {
     private func evict(
         from shard: NearShard, forUse frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired
     ) -> NearShard.Eviction {
-        let eviction = shard.evict(
-            forUse: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
+        let eviction = shard.evict(forUse: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
         if eviction == .evicted, let evicted = out.records.last { releaseCapacity(evicted) }
         return eviction
     }

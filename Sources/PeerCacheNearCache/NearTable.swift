@@ -88,9 +88,7 @@ struct NearTable {
                 if words[0].load(ordering: .relaxed) == hash {
                     let object = words[1].load(ordering: .relaxed), lifetime = words[2].load(ordering: .relaxed),
                         clock = words[3].load(ordering: .relaxed)
-                    let tail = (
-                        words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed)
-                    )
+                    let tail = (words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed))
                     // Validate the read before dereferencing the key's address.
                     guard isUnchanged() else { return .interrupted }
                     if name.isEqual(tail) {

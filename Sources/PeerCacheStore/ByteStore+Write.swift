@@ -38,9 +38,7 @@ extension ByteStore {
         _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, keep: Tick, now: Tick, mint: (Stamp) -> Stamp?
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
-            withTombstone(version, keep) { content in
-                write(WriteRequest(id: id, key: key, content: content, now: now), mint: mint)
-            }
+            withTombstone(version, keep) { content in write(WriteRequest(id: id, key: key, content: content, now: now), mint: mint) }
         }
     }
 
@@ -63,13 +61,9 @@ extension ByteStore {
     }
 
     /// Applies a removal that already has a stamp.
-    package func applyTombstone(
-        _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, stamp: Stamp, keep: Tick, now: Tick
-    ) -> WriteResult {
+    package func applyTombstone(_ id: KeyID, _ key: RawSpan, version: UInt64? = nil, stamp: Stamp, keep: Tick, now: Tick) -> WriteResult {
         key.withUnsafeBytes { key in
-            withTombstone(version, keep) { content in
-                write(WriteRequest(id: id, key: key, content: content, now: now), stamp: stamp).0
-            }
+            withTombstone(version, keep) { content in write(WriteRequest(id: id, key: key, content: content, now: now), stamp: stamp).0 }
         }
     }
 

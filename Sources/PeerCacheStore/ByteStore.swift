@@ -84,9 +84,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     }
 
     deinit {
-        for number in 0..<shardCount {
-            cells[number].withLock { $0.order.deallocate(BudgetedMemory(shared)) }
-        }
+        for number in 0..<shardCount { cells[number].withLock { $0.order.deallocate(BudgetedMemory(shared)) } }
         cells.deinitialize(count: shardCount)
         cells.deallocate()
         shared.deallocate()
@@ -112,9 +110,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     }
 
     @inline(__always)
-    func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> {
-        cells + Slot(hash: id.hash).index &>> shardShift
-    }
+    func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> { cells + Slot(hash: id.hash).index &>> shardShift }
 
     /// Calls `body` with the key's shard, under its lock.
     @inline(__always)

@@ -149,9 +149,7 @@ struct CacheTable: ~Copyable {
             let needsPage = number % Self.perPage == 0
             let bytes = Self.nameCharge(name) + (needsPage ? pageCharge : 0)
             guard budget.reserve(bytes) else { return .needs(bytes: bytes) }
-            if needsPage {
-                pages[number / Self.perPage].store(makePage(), ordering: .releasing)
-            }
+            if needsPage { pages[number / Self.perPage].store(makePage(), ordering: .releasing) }
             names.list.append(name)
             names.watermarkOrigins.append(0)
             names.indices[name] = UInt16(number)

@@ -29,8 +29,7 @@ struct EntryRef {
         /// - Parameter policy: The ``PolicyState`` bits to preserve.
         init(isTombstone: Bool, isChain: Bool, expires: Bool, policy: UInt8) {
             bits =
-                (isTombstone ? Self.tombstone : 0) | (isChain ? Self.chain : 0) | (expires ? Self.expiring : 0)
-                | policy & PolicyState.all
+                (isTombstone ? Self.tombstone : 0) | (isChain ? Self.chain : 0) | (expires ? Self.expiring : 0) | policy & PolicyState.all
         }
 
         var isTombstone: Bool { bits & Self.tombstone != 0 }

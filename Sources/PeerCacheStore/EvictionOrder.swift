@@ -35,9 +35,7 @@ struct EvictionOrder: ~Copyable {
     ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit.
     ///   - entriesExpected: A low estimate of the number of entries when memory is full.
     ///   - table: Points to ``tableBytes`` zeroed bytes that outlive this value.
-    init(
-        _ kind: PolicyKind, isExact: Bool, entriesExpected: Int, published: HitFilter, table: UnsafeMutableRawPointer
-    ) {
+    init(_ kind: PolicyKind, isExact: Bool, entriesExpected: Int, published: HitFilter, table: UnsafeMutableRawPointer) {
         self.kind = kind
         self.isExact = isExact
         self.published = published
@@ -72,9 +70,7 @@ struct EvictionOrder: ~Copyable {
     }
 
     @inline(__always)
-    mutating func hit(_ handle: UInt32, _ entries: EntryMemory) {
-        sets[position(handle, entries)].hit(handle, era: clock.era, entries)
-    }
+    mutating func hit(_ handle: UInt32, _ entries: EntryMemory) { sets[position(handle, entries)].hit(handle, era: clock.era, entries) }
 
     mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, _ entries: EntryMemory) {
         sets[position(handle, entries)].replaced(handle, costBefore: costBefore, explicit: explicit, era: clock.era, entries)

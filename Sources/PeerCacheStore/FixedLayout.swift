@@ -49,8 +49,7 @@ struct FixedLayout {
             ),
             slab: Slab(arena: shared.arena, budget: shared.budget, table: table),
             order: EvictionOrder(
-                policy, isExact: isExact, entriesExpected: entriesExpected, published: seqLock.era,
-                table: table + Slab.tableBytes),
+                policy, isExact: isExact, entriesExpected: entriesExpected, published: seqLock.era, table: table + Slab.tableBytes),
             wheel: TimerWheel(table: table + Slab.tableBytes + EvictionOrder.tableBytes, now: Tick(0)),
             slots: SlotTable(
                 slots: number * slots..<(number + 1) * slots, watermarksPerSlot: watermarksPerSlot, table: table + Self.tableBytes))

@@ -75,9 +75,7 @@ struct RemovalCauseTable: ~Copyable {
     var isResizeDue: Bool { table.isResizeDue(to: lines) }
 
     /// Takes one step towards the target size. Returns `false` if memory was refused.
-    mutating func resize(_ memory: some PolicyMemory) -> Bool {
-        table.resize(to: lines, memory)
-    }
+    mutating func resize(_ memory: some PolicyMemory) -> Bool { table.resize(to: lines, memory) }
 
     mutating func removeAll(_ memory: some PolicyMemory) { table.removeAll(memory) }
 

@@ -21,8 +21,7 @@ extension Shard {
     func contiguousContent(_ entry: EntryRef) -> UnsafeRawBufferPointer? {
         if entry.state.isChain { return nil }
         let chunk = slab.address(entry.chunk)
-        return UnsafeRawBufferPointer(
-            start: chunk + ChunkLayout.header + Int(chunk.load(as: UInt16.self)), count: Int(entry.contentBytes))
+        return UnsafeRawBufferPointer(start: chunk + ChunkLayout.header + Int(chunk.load(as: UInt16.self)), count: Int(entry.contentBytes))
     }
 
     /// Copies a range of the tags and value, which must be within bounds. This takes O(preceding pieces + length of the range).

@@ -67,8 +67,8 @@ extension Shard {
         let tombstone = tombstones.last(sparing: spared, entries)
         if tombstone != 0, shared.budget.pointee.hasTooManyTombstones { return tombstone }
         let value = order.victim(incoming: incoming, sparing: spared, entries)
-        let chosen = value == 0 ? tombstone : value
-        return chosen == 0 ? nil : chosen
+        if value != 0 { return value }
+        return tombstone == 0 ? nil : tombstone
     }
 
     private func hasVictim(sparing spared: UInt32) -> Bool { counts.entries > (spared == 0 ? 0 : 1) }

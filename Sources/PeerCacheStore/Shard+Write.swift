@@ -77,9 +77,7 @@ extension Shard {
         return 0
     }
 
-    private func guardStamp(_ request: WriteRequest, _ found: UInt32) -> Stamp {
-        found == 0 ? watermark(request.id) : entries[found].stamp
-    }
+    private func guardStamp(_ request: WriteRequest, _ found: UInt32) -> Stamp { found == 0 ? watermark(request.id) : entries[found].stamp }
 
     /// Returns the reason for rejecting a write, or `nil` if its source version and stamp allow it to proceed.
     private mutating func rejection(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> WriteResult? {

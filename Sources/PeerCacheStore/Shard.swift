@@ -205,9 +205,7 @@ enum KeyBytes {
         }
         var offset = 0
         while offset < count &- 8 {
-            if lhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-                != rhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-            {
+            if lhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self) != rhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self) {
                 return false
             }
             offset &+= 8

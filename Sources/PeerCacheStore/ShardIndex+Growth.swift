@@ -55,9 +55,7 @@ extension ShardIndex {
     }
 
     /// Builds a new block with these entries. The result is `.crowded` if they do not fit into 16 lines.
-    private func build(
-        _ handles: UnsafeMutableBufferPointer<UInt32>, linesMin: Int, _ slab: inout Slab
-    ) -> (room: Room, block: IndexWord) {
+    private func build(_ handles: UnsafeMutableBufferPointer<UInt32>, linesMin: Int, _ slab: inout Slab) -> (room: Room, block: IndexWord) {
         if handles.isEmpty { return (.ready, .empty) }
         var lines = linesMin
         while lines <= IndexWord.linesMax {
@@ -96,8 +94,7 @@ extension ShardIndex {
         // The range of words that point to this block is an aligned power of two, so the next bit of the hash selects its half.
         let middle = run.lowerBound + run.count / 2
         var split = 0
-        for position in 0..<handles.count
-        where Int(entries[handles[position]].hash >> location.shift) & (location.count - 1) < middle {
+        for position in 0..<handles.count where Int(entries[handles[position]].hash >> location.shift) & (location.count - 1) < middle {
             handles.swapAt(split, position)
             split += 1
         }

@@ -75,14 +75,11 @@ struct ShardIndex {
 
     /// Returns the first hash after the block, or the empty range, that contains `hash`.
     func end(of location: Location, _ hash: UInt32) -> UInt64 {
-        let run = location.run
-        let distance = UInt64(run.upperBound - location.position) << UInt64(location.shift)
+        let distance = UInt64(location.run.upperBound - location.position) << UInt64(location.shift)
         return ((UInt64(hash) >> UInt64(location.shift)) << UInt64(location.shift)) + distance
     }
 
-    var hashes: Range<UInt64> {
-        UInt64(firstRoot) << UInt64(rootShift)..<UInt64(firstRoot + rootCount) << UInt64(rootShift)
-    }
+    var hashes: Range<UInt64> { UInt64(firstRoot) << UInt64(rootShift)..<UInt64(firstRoot + rootCount) << UInt64(rootShift) }
 
     @inline(__always)
     func block(_ hash: UInt32) -> IndexWord {

@@ -57,7 +57,6 @@ struct SlotTable: ~Copyable {
         }
     }
 
-    /// The number of stored slots.
     var storedCount: Int { (0..<slots.count / 64).reduce(0) { $0 + storedBits[$1].nonzeroBitCount } }
 
     // MARK: Watermarks

@@ -28,7 +28,7 @@ extension ByteStore {
 
     /// Returns the source version of content that another peer sent, or 0 if the cache is not versioned.
     package func sourceVersion(_ content: UnsafeRawBufferPointer, _ cache: CacheIndex) -> UInt64 {
-        shared.caches.pointee.isVersioned(cache.value) ? SourceVersion.read(content) ?? 0 : 0
+        isVersioned(cache) ? SourceVersion.read(content) ?? 0 : 0
     }
 
     /// Returns whether another replica's entry would replace the local one. Returns `false` if the store does not hold the slot.

@@ -18,9 +18,7 @@ extension ByteStore {
     /// Records that the loader found no value. The entry has the stamp of the load's lease, so a newer write replaces it but an older load
     /// does not. The entry is evicted like a value, so that such entries cannot displace tombstones.
     package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
-        key.withUnsafeBytes { key in
-            write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp).0
-        }
+        key.withUnsafeBytes { key in write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp).0 }
     }
 }
 

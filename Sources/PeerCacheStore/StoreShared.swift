@@ -95,11 +95,10 @@ struct ShardAges: ~Copyable {
         var bestRank = (own?.isReloadable == true ? 1 as UInt64 : 0, max(Self.marginTicks, ownAge * Self.factor))
         for _ in 0..<min(count, Self.scanMax) {
             hand = hand &+ 1 >= count ? 0 : hand &+ 1
-            let other = hand
-            let word = oldest[other].load(ordering: .relaxed)
-            guard other != shard, word != 0 else { continue }
+            let word = oldest[hand].load(ordering: .relaxed)
+            guard hand != shard, word != 0 else { continue }
             let rank = (word >> 33, Tick(UInt32(truncatingIfNeeded: word)).distance(to: now))
-            if rank > bestRank { (best, bestRank) = (other, rank) }
+            if rank > bestRank { (best, bestRank) = (hand, rank) }
         }
         return best
     }

@@ -51,7 +51,6 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// All lists of the policy.
     package var lists: [PolicyList] {
         switch kind {
         case .lru: [lru]
@@ -155,12 +154,8 @@ package struct EvictionPolicy: ~Copyable {
 
     /// Resizes the sketch by one step, which allocates and copies at most 16 KiB. Returns `false` and keeps the size if memory is refused.
     @discardableResult
-    package mutating func resize(_ memory: some PolicyMemory) -> Bool {
-        kind == .lru || tinyLFU.resize(memory)
-    }
+    package mutating func resize(_ memory: some PolicyMemory) -> Bool { kind == .lru || tinyLFU.resize(memory) }
 
     /// Frees the sketch. This must be called before the policy is destroyed. The policy remains usable afterwards.
-    package mutating func releaseMemory(_ memory: some PolicyMemory) {
-        tinyLFU.removeAll(memory)
-    }
+    package mutating func releaseMemory(_ memory: some PolicyMemory) { tinyLFU.removeAll(memory) }
 }

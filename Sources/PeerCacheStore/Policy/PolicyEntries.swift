@@ -33,9 +33,7 @@ package enum PolicyState {
 
     /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. Returns `nil` if the state is unchanged, so a reader can skip the lock.
     @inline(__always)
-    package static func afterHit(_ state: UInt8) -> UInt8? {
-        state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift)
-    }
+    package static func afterHit(_ state: UInt8) -> UInt8? { state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift) }
 }
 
 extension PolicyEntries {

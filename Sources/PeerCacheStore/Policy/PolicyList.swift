@@ -50,9 +50,7 @@ package struct PolicyList {
 
     /// Returns the oldest entry other than `spared`, or 0 if there is none.
     @inline(__always)
-    func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 {
-        back == spared && back != 0 ? entries.newer(back) : back
-    }
+    func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 { back == spared && back != 0 ? entries.newer(back) : back }
 
     mutating func costChanged(by difference: Int) { cost &+= difference }
 

@@ -174,9 +174,7 @@ struct TinyLFU: ~Copyable {
     @inline(__always)
     var isResizeDue: Bool { sketch.isResizeDue(entries: max(entriesExpected, count)) }
 
-    mutating func resize(_ memory: some PolicyMemory) -> Bool {
-        sketch.resize(entries: max(entriesExpected, count), memory)
-    }
+    mutating func resize(_ memory: some PolicyMemory) -> Bool { sketch.resize(entries: max(entriesExpected, count), memory) }
 
     mutating func removeAll(_ memory: some PolicyMemory) { sketch.removeAll(memory) }
 }
