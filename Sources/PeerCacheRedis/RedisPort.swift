@@ -90,8 +90,7 @@ public final class RedisPort: Service, Sendable {
         (limits.connectionsMax, limits.valueBytesMax, limits.valueLimit) = (connectionsMax, peer.valueBytesMax, peer.valueLimit)
         server = RedisServer(
             databases: databases.map { .init(name: $0.cache, store: CacheStore(cache: ByteCache(peer, $0.cache, options: $0.options))) },
-            password: password,
-            limits: limits, snapshot: { peer.snapshot() })
+            password: password, limits: limits, snapshot: { peer.snapshot() })
     }
 
     private static func isLoopback(_ host: String) -> Bool {
@@ -122,8 +121,7 @@ public final class RedisPort: Service, Sendable {
         }
         do { try await listen() } catch {
             throw PeerCacheError(
-                .addressUnavailable,
-                "RedisPort: cannot listen on \(host), port \(port); use a free port and a local address",
+                .addressUnavailable, "RedisPort: cannot listen on \(host), port \(port); use a free port and a local address",
                 underlying: error)
         }
         peer.logger.info("Redis port is open", metadata: ["peercache.address": "\(address ?? "")"])

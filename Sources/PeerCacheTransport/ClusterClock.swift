@@ -86,8 +86,7 @@ package final class ClusterClock: Sendable {
     /// Whether a stamp is plausible, meaning that it is not too far in the future.
     package func accepts(_ stamp: Stamp) -> Bool {
         let now = UInt64(max(0, counted / 1_000_000 &+ offset.load(ordering: .relaxed)))
-        return HybridLogicalClock.isAcceptable(
-            stamp.clock, wallMilliseconds: now, offsetMillisecondsMax: ClusterTime.offsetMillisecondsMax)
+        return HybridLogicalClock.isAcceptable(stamp.clock, wallMilliseconds: now, offsetMillisecondsMax: ClusterTime.offsetMillisecondsMax)
     }
 
     // MARK: Other peers

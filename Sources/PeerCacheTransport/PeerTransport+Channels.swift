@@ -157,14 +157,13 @@ extension PeerTransport {
             state.children[key] = channel
             return true
         }
-        if isTracked {
-            checkDescriptors(opening: channel)
-            channel.closeFuture.whenComplete { _ in
-                self.state.withLock { $0.children[key] = nil }
-                self.directory.changes.notify()
-            }
+        guard isTracked else { return false }
+        checkDescriptors(opening: channel)
+        channel.closeFuture.whenComplete { _ in
+            self.state.withLock { $0.children[key] = nil }
+            self.directory.changes.notify()
         }
-        return isTracked
+        return true
     }
 }
 
@@ -227,18 +226,12 @@ extension PeerTransport {
         membership.handle(input) { connection.gossipHandled() }
     }
 
-    /// Stops using a connection for new requests because it is closing.
-    func ending(_ connection: PeerConnection) { directory.retire(connection.id) }
-
     /// Handles a closed channel. `connection` is `nil` if it was never established.
     func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ evidence: Evidence) {
         if let connection { directory.remove(connection) }
         if connection?.role == .observer { return state.withLock { $0.observers -= 1 } }
         if connection != nil || !GossipMachine.isInbound(id) { report(id, evidence) }
     }
-
-    /// Reports that the clock of the peer at this address is too far from the local clock.
-    func clockSkewed(_ address: PeerAddress) { membership?.handle(.clockSkew(address)) }
 
     /// Compares the peer's clock with the local one, and requests a restart if this peer has to adopt the other's time.
     func compareClock(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {

@@ -22,7 +22,7 @@ extension PeerTransport {
         var hasFailed = false
         for await _ in resolutions {
             do {
-                let found = try await withDeadline(configuration.discoveryTimeout, discovery)
+                let found = try await discover(using: discovery)
                 hasFailed = false
                 await confirmAddress(discovered: found)
                 membership?.handle(.discovered(found, failed: false))
@@ -36,8 +36,7 @@ extension PeerTransport {
                         found.isEmpty ? "`discovery` found no addresses" : "`discovery` did not find all addresses"
                     }
                 // Only the first of several consecutive failures is a warning.
-                configuration.logger.log(
-                    level: hasFailed ? .debug : .warning, message, metadata: [LogKey.error.rawValue: "\(error)"])
+                configuration.logger.log(level: hasFailed ? .debug : .warning, message, metadata: [LogKey.error.rawValue: "\(error)"])
                 hasFailed = true
                 await confirmAddress(discovered: found)
                 membership?.handle(resolution?.isNameUnknown == true ? .nameUnknown : .discovered(found, failed: true))
@@ -45,13 +44,12 @@ extension PeerTransport {
         }
     }
 
-    /// Runs `body` with a timeout. It does not wait for a cancelled `body`, because the application's discovery may ignore cancellation.
-    private func withDeadline<Output: Sendable>(
-        _ limit: Duration, _ body: @escaping @Sendable () async throws -> Output
-    ) async throws -> Output {
-        let (results, continuation) = AsyncStream.makeStream(of: Result<Output, any Error>.self, bufferingPolicy: .bufferingOldest(1))
+    /// Runs discovery with a timeout. It does not wait after cancelling, because the application's discovery may ignore cancellation.
+    private func discover(using discovery: @escaping DiscoverySource) async throws -> [PeerAddress] {
+        let limit = configuration.discoveryTimeout
+        let (results, continuation) = AsyncStream<Result<[PeerAddress], any Error>>.makeStream(bufferingPolicy: .bufferingOldest(1))
         let work = Task {
-            do { continuation.yield(.success(try await body())) } catch { continuation.yield(.failure(error)) }
+            do { continuation.yield(.success(try await discovery())) } catch { continuation.yield(.failure(error)) }
         }
         let timer = Task {
             try? await ClusterClock.sleep(for: limit)
@@ -70,8 +68,6 @@ extension PeerTransport {
     /// Runs discovery once before the peer joins. Returns the addresses that were found, even if some lookups failed.
     func initialSeeds() async -> [PeerAddress] {
         guard let discovery = configuration.discovery else { return [] }
-        do { return try await withDeadline(configuration.discoveryTimeout, discovery) } catch {
-            return (error as? AddressResolutionError)?.found ?? []
-        }
+        do { return try await discover(using: discovery) } catch { return (error as? AddressResolutionError)?.found ?? [] }
     }
 }

@@ -48,7 +48,6 @@ package final class TaskOwner: Sendable {
 
     package var isStopped: Bool { state.withLock { $0.isStopped } }
 
-    /// The number of running tasks.
     package var count: Int { state.withLock { $0.tasks.count } }
 
     /// Cancels all tasks without waiting for them.

@@ -74,9 +74,7 @@ struct KeySpace: Sendable {
 
     func change(of key: DatabaseKey) -> KeyChange { states[key]?.change ?? .keep }
 
-    func lengthError(of key: [UInt8]) -> Reply? {
-        key.count > limits.keyBytesMax ? .error(CommandError.keyTooLong(key, limits).text) : nil
-    }
+    func lengthError(of key: [UInt8]) -> Reply? { key.count > limits.keyBytesMax ? .error(CommandError.keyTooLong(key, limits).text) : nil }
 
     mutating func update<Result>(_ key: DatabaseKey, _ body: (inout KeyState) -> Result) throws(AtomicCommand.Interruption) -> Result {
         // A key that is too long cannot exist, so it is not locked.

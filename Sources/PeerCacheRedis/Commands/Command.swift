@@ -85,8 +85,7 @@ extension Command {
 struct CommandTable: Sendable {
     static let all = CommandTable(
         Command.connection + Command.server + Command.generic + Command.strings + Command.hashes + Command.lists + Command.sets
-            + Command.scripting
-            + Command.transactions)
+            + Command.scripting + Command.transactions)
 
     let commands: [Command]
     /// A hash table with linear probing. Each element is `index + 1` for the command at `commands[index]`, or 0 if unused.
@@ -107,16 +106,16 @@ struct CommandTable: Sendable {
         return Int((hash >> 16) ^ hash) & 255
     }
 
-    func index(_ name: UnsafeRawBufferPointer) -> Int? {
+    func find(_ name: UnsafeRawBufferPointer) -> Command? {
         guard 1...32 ~= name.count else { return nil }
         var bucket = Self.bucketIndex(name)
         while buckets[bucket] != 0 {
-            let index = Int(buckets[bucket]) - 1, known = commands[index].nameBytes
-            if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.upper(name[$0]) }) { return index }
+            let command = commands[Int(buckets[bucket]) - 1], known = command.nameBytes
+            if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.upper(name[$0]) }) { return command }
             bucket = (bucket + 1) & 255
         }
         return nil
     }
 
-    func find(_ name: String) -> Command? { Array(name.utf8).withUnsafeBytes { index($0) }.map { commands[$0] } }
+    func find(_ name: String) -> Command? { Array(name.utf8).withUnsafeBytes { find($0) } }
 }

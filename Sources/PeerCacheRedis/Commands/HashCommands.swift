@@ -78,8 +78,7 @@ extension Command {
         let options = try ScanOptions(arguments, cursorAt: 2, scansKeys: false), hasValues = options.wantsValues && kind(arguments) != .set
         return read(arguments) { hash in
             var steps = Glob.stepsMax
-            let fields = hash.fields.filter { field in options.glob.map { $0.matches(Array(field.name.readableBytesView), &steps) } ?? true
-            }
+            let fields = hash.fields.filter { options.glob?.matches(Array($0.name.readableBytesView), &steps) ?? true }
             if steps < 0 { return .error("ERR the pattern needs more than \(Glob.stepsMax) comparisons. Use a shorter one") }
             return .list([.string("0"), .list(fields.flatMap { hasValues ? [.bytes($0.name), .bytes($0.value)] : [.bytes($0.name)] })])
         }
@@ -145,9 +144,7 @@ extension Command {
         return change(arguments) { hash throws(CommandError) in .integer(Int64(hash.remove(names))) }
     }
 
-    static func change(
-        _ arguments: Arguments, _ body: @escaping @Sendable (inout HashValue) throws(CommandError) -> Reply
-    ) -> KeyPlan {
+    static func change(_ arguments: Arguments, _ body: @escaping @Sendable (inout HashValue) throws(CommandError) -> Reply) -> KeyPlan {
         let kind = kind(arguments)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
             var hash = try HashValue(state.value, kind)

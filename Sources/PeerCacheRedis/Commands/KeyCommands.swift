@@ -23,8 +23,7 @@ extension Command {
         Command("TTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in seconds.", ttl),
         Command("PTTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in milliseconds.", pttl),
         Command("EXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix seconds.", expiretime),
-        Command(
-            "PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix milliseconds.", pexpiretime),
+        Command("PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix milliseconds.", pexpiretime),
         Command(
             "SCAN", -2, .generic, [.readonly], "Iterates over keys with a cursor. Supports MATCH, COUNT and TYPE.",
             .database(KeyListing.scan)),

@@ -19,8 +19,7 @@ extension Command {
     ]
 
     private static func read(_ arguments: Arguments, _ body: @escaping @Sendable ([ByteBuffer]) -> Reply) -> KeyPlan {
-        KeyPlan(
-            arguments.array(1), .read { state throws(CommandError) -> Reply in body(try CollectionValue.list.elements(of: state.value)) })
+        KeyPlan.read(arguments.array(1)) { state throws(CommandError) in body(try CollectionValue.list.elements(of: state.value)) }
     }
 
     /// Returns a plan that modifies a list. The list is only written if `body` changes the number of elements.

@@ -13,15 +13,13 @@ struct ServerInfo {
         snapshot = server.snapshot()
     }
 
-    /// Returns this peer's statistics for the caches that back the databases.
-    private func caches() -> [PeerSnapshot.Cache] { server.databases.compactMap { snapshot?.caches[$0.name] } }
-
     private var failedReads: Int {
         server.databases.reduce(server.readFailures.count.load(ordering: .relaxed)) { $0 + $1.store.failedReads }
     }
 
     private var sections: KeyValuePairs<String, [(String, String)]> {
-        let uptime = max(0, ClusterClock.monotonicNanoseconds - server.started) / 1_000_000_000, caches = caches()
+        let uptime = max(0, ClusterClock.monotonicNanoseconds - server.started) / 1_000_000_000
+        let caches: [PeerSnapshot.Cache] = server.databases.compactMap { snapshot?.caches[$0.name] }
         func sum(_ counter: (PeerSnapshot.Cache) -> UInt64) -> String { "\(caches.reduce(0) { $0 &+ counter($1) })" }
         func count(_ counter: KeyPath<PeerSnapshot, UInt64>) -> String { "\(snapshot?[keyPath: counter] ?? 0)" }
         return [

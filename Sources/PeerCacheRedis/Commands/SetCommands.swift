@@ -19,8 +19,7 @@ extension Command {
         Command("ZREM", -3, .sortedSet, [.write, .fast], keys: .one, "Removes members from a sorted set.", .keys(hdel)),
         Command("ZSCORE", 3, .sortedSet, [.readonly, .fast], keys: .one, "Returns a member's score.", .keys(zscore)),
         Command("ZCARD", 2, .sortedSet, [.readonly, .fast], keys: .one, "Returns the number of members in a sorted set.", hlen),
-        Command(
-            "ZCOUNT", 4, .sortedSet, [.readonly, .fast], keys: .one, "Counts the members in a score range.", .keys(zcount)),
+        Command("ZCOUNT", 4, .sortedSet, [.readonly, .fast], keys: .one, "Counts the members in a score range.", .keys(zcount)),
         Command(
             "ZRANGE", -4, .sortedSet, [.readonly], keys: .one, "Returns members by rank. Supports BYSCORE, REV, LIMIT and WITHSCORES.",
             .keys(zrange)),
@@ -187,8 +186,7 @@ private struct SortedRange: Sendable {
         }
         found.sort { one, other in
             one.score != other.score
-                ? one.score < other.score
-                : one.field.name.readableBytesView.lexicographicallyPrecedes(other.field.name.readableBytesView)
+                ? one.score < other.score : one.field.name.readableBytesView.lexicographicallyPrecedes(other.field.name.readableBytesView)
         }
         if isReversed { found.reverse() }
         if let part { found = Array(found[part.of(found.count)]) }

@@ -251,11 +251,7 @@ extension KeyOperation {
     /// Adds to an integer value and keeps its expiry. A missing key counts as 0.
     static func add(_ number: Int64) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
-            var old: Int64 = 0
-            if let value = try state.string() {
-                guard let number = value.withUnsafeReadableBytes({ Arguments.integer($0) }) else { throw .notInteger }
-                old = number
-            }
+            let old = try state.string()?.parseInteger() ?? 0
             let sum = try Decimals.sum(old, number)
             state.replace(ByteBuffer(string: String(sum)))
             return .integer(sum)

@@ -26,9 +26,7 @@ enum UnsupportedCommands {
             "SETBIT",
         ],
         "functions": ["FCALL", "FCALL_RO", "FUNCTION"],
-        "Redis replication": [
-            "FAILOVER", "PSYNC", "REPLCONF", "REPLICAOF", "ROLE", "SENTINEL", "SLAVEOF", "SYNC", "WAIT", "WAITAOF",
-        ],
+        "Redis replication": ["FAILOVER", "PSYNC", "REPLCONF", "REPLICAOF", "ROLE", "SENTINEL", "SLAVEOF", "SYNC", "WAIT", "WAITAOF"],
         "persistence to disk": ["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
         "dumping, restoring or migrating keys": ["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
         "moving keys between databases. Use COPY": ["MOVE", "SWAPDB"],

@@ -72,11 +72,7 @@ final class RedisHandler: ChannelInboundHandler {
         isWritable = context.channel.isWritable
         timeout?.cancel()
         timeout = nil
-        if isWritable {
-            processPending(context)
-        } else {
-            scheduleWriteTimeout(context)
-        }
+        if isWritable { processPending(context) } else { scheduleWriteTimeout(context) }
         context.fireChannelWritabilityChanged()
     }
 

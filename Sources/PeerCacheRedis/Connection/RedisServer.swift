@@ -43,7 +43,8 @@ final class RedisServer: Sendable {
     ) {
         (self.databases, self.limits, self.snapshot) = (databases, limits, snapshot)
         self.password = password.map { Array($0.utf8) }
-        runners = databases.map { [readFailures] in KeyRunner(store: $0.store, changes: $0.changes, limits: limits, failures: readFailures)
+        runners = databases.map { [readFailures] in
+            KeyRunner(store: $0.store, changes: $0.changes, limits: limits, failures: readFailures)
         }
     }
 

@@ -62,12 +62,11 @@ extension Session {
     /// Interprets a command in the context of this session and returns the work to perform.
     mutating func interpret(_ arguments: Arguments, _ server: RedisServer) -> Work {
         if let problem = arguments.problem { return refuse(CommandError(problem)) }
-        guard let index = arguments.withBytes(0, { CommandTable.all.index($0) }) else {
+        guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
             // A web page can make a browser send an HTTP request to this port. Disconnect so that its body is not run as commands.
             if arguments.has("POST", at: 0) || arguments.has("HOST:", at: 0) { return .close(nil) }
             return refuse(isAuthenticated ? UnsupportedCommands.error(for: arguments) : .notAuthenticated)
         }
-        let command = CommandTable.all.commands[index]
         guard isAuthenticated || command.flags.contains(.allowedBeforeAuth) else { return refuse(.notAuthenticated) }
         guard command.acceptsArgumentCount(count: arguments.count) else { return refuse(.wrongCount(command.name)) }
         if let work = rejectOversizedArgument(arguments, command, server) { return work }

@@ -114,12 +114,7 @@ enum KeyOperation: Sendable {
         }
     }
 
-    var isReadOfValue: Bool {
-        switch self {
-        case .text, .read: true
-        case .readTTL, .store, .remove, .change: false
-        }
-    }
+    var isReadOfValue: Bool { isRead && needsValue }
 
     var isPlainWrite: Bool { if case .store = self { true } else { false } }
 

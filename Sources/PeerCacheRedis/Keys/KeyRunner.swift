@@ -227,15 +227,8 @@ struct KeyRunner: Sendable {
     }
 
     private func change(_ open: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        var groupIndices: [[UInt8]: Int] = [:], groups: [[Int]] = []
-        for index in open {
-            let groupIndex = groupIndices[steps[index].key, default: groups.count]
-            if groupIndex == groups.count {
-                groupIndices[steps[index].key] = groupIndex
-                groups.append([])
-            }
-            groups[groupIndex].append(index)
-        }
+        // The steps are grouped by key, and the groups start in the order of their first steps.
+        let groups: [[Int]] = Dictionary(grouping: open, by: { steps[$0].key }).values.sorted { $0[0] < $1[0] }
         let totalBytes = ReplyBytes()
         await withTaskGroup(of: ([Int], [Reply]).self) { tasks in
             var waiting = groups[...]

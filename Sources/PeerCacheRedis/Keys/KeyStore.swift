@@ -112,8 +112,6 @@ protocol KeyStore: Sendable {
 }
 
 extension KeyStore {
-    var failedReads: Int { 0 }
-
     /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. The owner may have a lower
     /// size limit than this peer, and both limits should have the same effect.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {

@@ -91,3 +91,11 @@ package struct Arguments: Sendable {
         return number
     }
 }
+
+extension ByteBuffer {
+    /// Parses a value or an argument by the rules of ``Arguments/integer(_:)``.
+    func parseInteger() throws(CommandError) -> Int64 {
+        guard let number = withUnsafeReadableBytes({ Arguments.integer($0) }) else { throw .notInteger }
+        return number
+    }
+}

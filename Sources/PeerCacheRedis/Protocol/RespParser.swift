@@ -22,9 +22,8 @@ package struct RespParser: Sendable {
         /// The limits for unauthenticated clients, which leave just enough room for `AUTH` and `HELLO`.
         static var unauthenticated: Limits {
             var limits = Limits()
-            (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax, limits.disconnectsOnViolation) = (
-                10, 16 << 10, 64 << 10, true
-            )
+            (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax) = (10, 16 << 10, 64 << 10)
+            limits.disconnectsOnViolation = true
             return limits
         }
     }

@@ -95,13 +95,8 @@ struct KnownScript: Sendable {
         .change { state throws(CommandError) -> Reply in try state.string() == value ? body(&state) : .integer(0) }
     }
 
-    private static func number(_ argument: ByteBuffer) throws(CommandError) -> Int64 {
-        guard let number = argument.withUnsafeReadableBytes({ Arguments.integer($0) }) else { throw .notInteger }
-        return number
-    }
-
     private static func ttl(_ argument: ByteBuffer, _ unit: Expiry.Unit) throws(CommandError) -> Duration {
-        guard let duration = Expiry.ttl(try number(argument), unit) else { throw .notInteger }
+        guard let duration = Expiry.ttl(try argument.parseInteger(), unit) else { throw .notInteger }
         return duration
     }
 
@@ -147,16 +142,16 @@ struct KnownScript: Sendable {
         return .storeIfAbsent(arguments[0], ttl: duration, isNew: .ok, else: .null)
     }
 
-    private static func add(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation { .add(try number(arguments[0])) }
+    private static func add(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation { .add(try arguments[0].parseInteger()) }
 
     private static func addIfPresent(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let add = KeyOperation.add(try number(arguments[0]))
+        let add = KeyOperation.add(try arguments[0].parseInteger())
         return .change { state throws(CommandError) -> Reply in state.exists ? add.run(&state) : .null }
     }
 
     /// Stores a .NET cache entry as a hash with three fields. The TTL is in seconds, and -1 keeps the current expiry.
     private static func setCacheEntry(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let seconds = try number(arguments[2]), duration = try ttl(arguments[2], .seconds)
+        let seconds = try arguments[2].parseInteger(), duration = try ttl(arguments[2], .seconds)
         let fields = zip(["absexp", "sldexp", "data"], [arguments[0], arguments[1], arguments[3]]).map { (ByteBuffer(string: $0), $1) }
         return .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)

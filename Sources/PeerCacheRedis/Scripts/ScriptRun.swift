@@ -61,10 +61,9 @@ struct ScriptRun: Sendable {
     /// - Parameter frozenTime: The cached reply to `TIME`. As in Redis, time does not advance during a script.
     private func call(_ arguments: Arguments, _ frozenTime: inout Reply?) -> Work {
         do throws(CommandError) {
-            guard let index = arguments.withBytes(0, { CommandTable.all.index($0) }) else {
+            guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
                 throw UnsupportedCommands.error(for: arguments)
             }
-            let command = CommandTable.all.commands[index]
             guard command.acceptsArgumentCount(count: arguments.count) else {
                 throw CommandError("ERR Wrong number of args calling Redis command from script")
             }

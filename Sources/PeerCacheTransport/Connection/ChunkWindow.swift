@@ -15,7 +15,6 @@ package struct ChunkWindow: Sendable {
     package private(set) var size = 1
     /// The send times of the unacknowledged chunks, in nanoseconds. Only full-size chunks are timed.
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
-    /// When the last acknowledgement arrived.
     private var lastAcknowledgedAt = Int64.min
     /// The shortest chunk round trip over the last two windows of `period` chunks (`shortest`), and in the current one (`shortestNow`).
     private var shortest = Int64.max, shortestNow = Int64.max

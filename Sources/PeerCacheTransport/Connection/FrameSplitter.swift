@@ -27,7 +27,7 @@ package struct FrameSplitter {
         if opener == nil {
             guard length <= UInt32(WireLimits.frameBytesMax) else { throw .frameTooLong }
         } else {
-            guard SealedFrame.lengths.contains(Int(length)) else { throw .notAuthentic }
+            guard FrameOpener.validLengths.contains(Int(length)) else { throw .notAuthentic }
         }
         guard buffer.readableBytes - 4 >= Int(length) else { return nil }
         buffer.moveReaderIndex(forwardBy: 4)

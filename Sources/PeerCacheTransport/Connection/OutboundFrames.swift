@@ -95,9 +95,7 @@ package struct OutboundFrames {
     }
 
     /// Reuses the buffer of frames that have been sent.
-    mutating func reuse(_ sent: consuming ByteBuffer) {
-        if frameStarts.isEmpty { buffer = sent }
-    }
+    mutating func reuse(_ sent: consuming ByteBuffer) { if frameStarts.isEmpty { buffer = sent } }
 
     private static func writeHeaders(into buffer: inout ByteBuffer, _ frameStarts: [Int], _ hlc: UInt64) {
         for (index, start) in frameStarts.enumerated() {

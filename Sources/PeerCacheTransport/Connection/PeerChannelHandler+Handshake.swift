@@ -81,7 +81,7 @@ extension PeerChannelHandler {
         if self.evidence == nil { self.evidence = evidence }
         isClosing = true
         if let connection {
-            owner.ending(connection)
+            owner.directory.retire(connection.id)
             return connection.close(goodbye)
         }
         guard case .hello(_, let sealer) = phase else { return context.close(promise: nil) }
@@ -101,7 +101,7 @@ extension PeerChannelHandler {
         case .mustRestart: return fail(.timedOut, sending: .idle, context)
         case .rejected:
             // For an outbound connection, the `.foreign(.clock)` outcome below reports the skew.
-            if GossipMachine.isInbound(id) { owner.clockSkewed(hello.record.address) }
+            if GossipMachine.isInbound(id) { owner.membership?.handle(.clockSkew(hello.record.address)) }
             return fail(.foreign(.clock), sending: .clockSkew, context)
         }
         guard role == .peer || owner.admitObserver() else { return fail(.foreign(.settings), sending: .idle, context) }

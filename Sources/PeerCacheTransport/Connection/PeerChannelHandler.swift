@@ -172,9 +172,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         return owner.clock.merge(reading)
     }
 
-    var connection: PeerConnection? {
-        if case .open(let connection) = phase { connection } else { nil }
-    }
+    var connection: PeerConnection? { if case .open(let connection) = phase { connection } else { nil } }
 
     private func handle(_ message: WireMessage, _ context: ChannelHandlerContext) throws(WireError) {
         if case .hello(let result, let sealer) = phase {
@@ -197,10 +195,11 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .invalidation(let invalidation): owner.requestHandler.invalidated(invalidation, by: connection.peer)
         case .gossip(let gossip): owner.received(gossip, on: connection)
         case .goodbye(let goodbye):
-            if goodbye != .duplicate { evidence = .closedByPeer(goodbye) }
             if goodbye == .duplicate {
                 isDuplicate = true
-                owner.ending(connection)
+                owner.directory.retire(connection.id)
+            } else {
+                evidence = .closedByPeer(goodbye)
             }
             connection.receivedGoodbye(goodbye)
         }

@@ -6,9 +6,7 @@ package import PeerCacheMembership
 /// Writes queued items to the socket in priority order, and closes the connection gracefully.
 extension PeerConnection {
     /// Whether the connection was closed as a duplicate after both sides had sent everything, so that no message was lost.
-    package var closedGracefully: Bool {
-        state.withLock { $0.ending.hasSentGoodbye && $0.ending.hasReceivedGoodbye && !$0.ending.isFinal }
-    }
+    package var closedGracefully: Bool { state.withLock { $0.ending.hasSentGoodbye && $0.ending.hasReceivedGoodbye && !$0.ending.isFinal } }
 
     /// Whether the connection accepts new requests, which it does until it starts closing.
     package var acceptsRequests: Bool { state.withLock { !$0.isClosed && $0.ending.deadline == nil } }
@@ -108,9 +106,7 @@ extension PeerConnection {
     }
 
     /// Must be called on the event loop.
-    func writabilityChanged() {
-        if channel.isWritable { flush() }
-    }
+    func writabilityChanged() { if channel.isWritable { flush() } }
 
     /// Closes the connection with a goodbye and rejects new requests. With `.duplicate`, both sides first wait up to ten seconds for their
     /// responses. Otherwise, requests fail immediately and the connection closes within ``ConnectionLimits/goodbyeTimeout``.

@@ -100,8 +100,7 @@ extension PeerConnection {
     package func reserve(for bytes: Int, request id: UInt64, isRetainedByQueue: Bool, _ body: @escaping @Sendable () -> Void) {
         wait(
             PendingReservation(id: .response(id), bytes: bytes, isRetainedByQueue: isRetainedByQueue, deadlineNanoseconds: .max) {
-                refusal in
-                switch refusal {
+                switch $0 {
                 case nil: body()
                 case .overloaded: self.respond(WireResponse(id: id, status: .overloaded))
                 default: break
@@ -145,10 +144,9 @@ extension PeerConnection {
     }
 
     private func withdraw(_ reservationID: ReservationID) {
-        let waiting = state.withLock { $0.room.take(reservationID) }
-        waiting?.completion(.cancelled)
-        // The next waiter may fit now.
-        if waiting != nil { admit() }
+        guard let waiting = state.withLock({ $0.room.take(reservationID) }) else { return }
+        waiting.completion(.cancelled)
+        admit()  // The next waiter may fit now.
     }
 
     /// Stops sending a large response because the peer has cancelled the request.

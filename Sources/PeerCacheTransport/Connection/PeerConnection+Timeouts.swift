@@ -31,11 +31,9 @@ extension PeerConnection {
         let (expired, expiredReservations, isStalled, shouldProbe) = state.withLock { state in
             let timeout = limits.unresponsiveTimeout.nanosecondsSaturating
             state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probedAt } ?? 0
-            state.isUnresponsive =
-                state.unansweredNanoseconds > timeout * 3 / 5 && nowNanoseconds - state.lastReceivedNanoseconds > timeout
+            state.isUnresponsive = state.unansweredNanoseconds > timeout * 3 / 5 && nowNanoseconds - state.lastReceivedNanoseconds > timeout
             let expired = state.table.takeExpired(
-                nowNanoseconds: nowNanoseconds, sentBefore: state.isUnresponsive ? nowNanoseconds - timeout : .min,
-                silence: state.silence)
+                nowNanoseconds: nowNanoseconds, sentBefore: state.isUnresponsive ? nowNanoseconds - timeout : .min, silence: state.silence)
             for (id, _) in expired {
                 state.frames.append(cancel: id)
                 stopSending(id, isResponse: false, &state)

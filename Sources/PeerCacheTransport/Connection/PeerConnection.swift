@@ -38,7 +38,6 @@ package final class PeerConnection: Sendable {
         var stalledSince: Int64?
         var hasGivenUp = false
         var lastReceivedNanoseconds: Int64
-        /// When the last liveness probe was sent.
         var lastProbeNanoseconds: Int64 = .min
         /// Whether the peer has sent nothing for `unresponsiveTimeout`. This is decided on the event loop, after reading, so that a pause
         /// of this process is not mistaken for an unresponsive peer.
@@ -99,8 +98,7 @@ package final class PeerConnection: Sendable {
         state = Lock(
             State(
                 frames: OutboundFrames(hasLegacyTags: record.hasLegacyTags), table: RequestTable(countMax: limits.requestsMax),
-                direct: direct,
-                lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds))
+                direct: direct, lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds))
     }
 
     /// Whether the traffic is unencrypted, so that it can be read on the network.
@@ -125,8 +123,7 @@ package final class PeerConnection: Sendable {
     package func call(
         nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds, deadlineNanoseconds: Int64, large: ByteBuffer? = nil,
         mustSend: Bool = false, isAbandoned: (@Sendable () -> Bool)? = nil, failsFastIfUnresponsive: Bool = false,
-        silenceLimit: Int64? = nil,
-        _ encode: (UInt64, inout OutboundFrames) -> Void
+        silenceLimit: Int64? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void
     ) async -> Result<PeerResponse, PeerCallError> {
         if Task.isCancelled, !mustSend { return .failure(.cancelled) }
         if let large {
@@ -141,8 +138,7 @@ package final class PeerConnection: Sendable {
                 let sent = large == nil ? nowNanoseconds : ClusterClock.monotonicNanoseconds
                 let (refusal, schedules) = register(
                     .task(continuation), sent, deadlineNanoseconds, large, mustSend: mustSend,
-                    failsFastIfUnresponsive: failsFastIfUnresponsive,
-                    silenceLimit: silenceLimit.map { SilenceLimit($0, from: sent) }
+                    failsFastIfUnresponsive: failsFastIfUnresponsive, silenceLimit: silenceLimit.map { SilenceLimit($0, from: sent) }
                 ) { id, frames in
                     registered.store(id, ordering: .relaxed)
                     encode(id, &frames)
@@ -325,10 +321,6 @@ package final class PeerConnection: Sendable {
     /// Whether the channel is currently unwritable.
     package var isStalled: Bool { state.withLock { $0.stalledSince != nil } }
 
-    /// The number of received gossip messages that are waiting to be handled, for tests.
-    package var gossipQueued: Int { state.withLock { $0.gossipQueued } }
-    package var gossipQueuedPeak: Int { state.withLock { $0.gossipQueuedPeak } }
-
     /// Cancels a request whose task was cancelled. If the request is not registered yet, `call` cancels it after registering it.
     private func giveUp(_ registered: borrowing Atomic<UInt64>) {
         let (waiter, schedules, freesBudget) = state.withLock { state in
@@ -343,9 +335,7 @@ package final class PeerConnection: Sendable {
     }
 
     /// Whether another small item or gossip message fits. Large values are limited separately, because they do not block small items.
-    private func hasRoom(_ state: borrowing State) -> Bool {
-        state.frames.byteCount + state.gossip.byteCount < limits.outboundBytesMax
-    }
+    private func hasRoom(_ state: borrowing State) -> Bool { state.frames.byteCount + state.gossip.byteCount < limits.outboundBytesMax }
 }
 
 /// Thread-safe traffic counters for the lifetime of one connection, used for metrics.

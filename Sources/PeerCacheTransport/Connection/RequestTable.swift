@@ -60,9 +60,9 @@ package struct RequestTable<Waiter> {
 
     /// Removes and returns the requests that are past their deadline or were sent before `sentBefore`. O(table).
     /// - Parameter silence: An unanswered liveness probe. If given, requests that have exceeded their ``SilenceLimit`` are removed too.
-    package mutating func takeExpired(nowNanoseconds: Int64, sentBefore: Int64, silence: SilenceLimit.Silence? = nil) -> [(
-        id: UInt64, waiter: Waiter
-    )] {
+    package mutating func takeExpired(
+        nowNanoseconds: Int64, sentBefore: Int64, silence: SilenceLimit.Silence? = nil
+    ) -> [(id: UInt64, waiter: Waiter)] {
         guard count > 0 else { return [] }
         var expired: [(UInt64, Waiter)] = []
         for index in entries.indices {
@@ -82,16 +82,7 @@ package struct RequestTable<Waiter> {
     }
 
     /// Removes and returns all waiters when the connection closes.
-    package mutating func takeAll() -> [Waiter] {
-        var all: [Waiter] = []
-        for index in entries.indices {
-            if case .waiting(let waiter) = entries[index].state {
-                all.append(waiter)
-                release(index)
-            }
-        }
-        return all
-    }
+    package mutating func takeAll() -> [Waiter] { takeExpired(nowNanoseconds: .max, sentBefore: .max).map { $0.waiter } }
 
     private mutating func release(_ index: Int) {
         entries[index].generation = entries[index].generation == .max ? 1 : entries[index].generation + 1

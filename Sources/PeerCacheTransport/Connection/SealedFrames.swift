@@ -108,6 +108,8 @@ extension ByteBuffer {
 
 /// Decrypts a connection's inbound frames in order, for `FrameSplitter`. See Handshake.md, "Frames".
 package struct FrameOpener: Sendable {
+    /// The valid values of an encrypted frame's length field. The shortest frame contains only a clock reading.
+    static let validLengths = WireEncoder.headerBytes - 4 + AESGCM.tagBytes...WireLimits.frameBytesMax + AESGCM.tagBytes
     /// The largest payload buffer that is kept for reuse.
     private static let retainedBytesMax = 64 * 1024
 
@@ -135,10 +137,4 @@ package struct FrameOpener: Sendable {
         self.number &+= 1
         return payload
     }
-}
-
-/// The size limits of an encrypted frame.
-enum SealedFrame {
-    /// The valid values of the length field. The shortest frame contains only a clock reading.
-    static let lengths = WireEncoder.headerBytes - 4 + AESGCM.tagBytes...WireLimits.frameBytesMax + AESGCM.tagBytes
 }

@@ -22,9 +22,7 @@ package struct ValueAssembly {
         let startedNanoseconds: Int64
         var value = ByteBuffer()
 
-        var isResponse: Bool {
-            if case .response = header { true } else { false }
-        }
+        var isResponse: Bool { if case .response = header { true } else { false } }
     }
 
     private var parts: [Part] = []

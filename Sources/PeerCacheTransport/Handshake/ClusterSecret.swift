@@ -27,9 +27,7 @@ package struct ClusterSecret: Sendable, Redacted {
     package init(_ text: String) throws(SecurityConfigurationError) {
         guard text.first?.isWhitespace != true, text.last?.isWhitespace != true else {
             throw SecurityConfigurationError(
-                message:
-                    "security: the shared secret begins or ends with white space or a newline, as is common in files; trim it"
-            )
+                message: "security: the shared secret begins or ends with white space or a newline, as is common in files; trim it")
         }
         try self.init(Array(text.utf8))
     }
@@ -46,7 +44,9 @@ package struct ClusterSecret: Sendable, Redacted {
     }
 
     /// Returns the first 8 bytes of the derived key, as a public identifier for the secret or for the secret and a cluster.
-    func tag(_ label: String, _ name: String = "") -> UInt64 { derive(label, name, byteCount: 8).bigEndianPrefix }
+    func tag(_ label: String, _ name: String = "") -> UInt64 {
+        derive(label, name, byteCount: 8).withUnsafeBytes { $0.reduce(0) { $0 << 8 | UInt64($1) } }
+    }
 }
 
 /// A peer's secrets. It dials with `current` and accepts any of them, selected by key ID. Several are needed only for rotation, in which
@@ -95,8 +95,4 @@ func keyInfo(_ label: String, _ name: String, suffix: some Sequence<UInt8> = Emp
     }
     info += suffix
     return info
-}
-
-extension SecretBytes {
-    var bigEndianPrefix: UInt64 { withUnsafeBytes { $0.prefix(8).reduce(0) { $0 << 8 | UInt64($1) } } }
 }

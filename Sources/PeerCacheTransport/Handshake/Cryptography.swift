@@ -104,9 +104,7 @@ extension Cryptography {
 
     /// Traps on failure, because it is unsafe to continue with an all-zero hash or key. No input can cause a failure. It occurs only if
     /// memory runs out or ``check()`` was skipped.
-    private static func need(_ succeeded: Bool) {
-        if !succeeded { preconditionFailure("libcrypto is out of memory") }
-    }
+    private static func need(_ succeeded: Bool) { if !succeeded { preconditionFailure("libcrypto is out of memory") } }
 
     /// Computes the shared secret from two 32-byte keys. Returns `nil` if the public key would make it zero.
     static func x25519(_ privateKey: SecretBytes, _ publicKey: some Collection<UInt8>) -> SecretBytes? {
@@ -138,8 +136,7 @@ struct AESGCM: ~Copyable {
         _ payload: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,
         to output: UnsafeMutableRawPointer
     ) {
-        _ = peercache_aes_gcm_seal(
-            cipher, nonce.baseAddress, header.baseAddress, header.count, payload.baseAddress, payload.count, output)
+        _ = peercache_aes_gcm_seal(cipher, nonce.baseAddress, header.baseAddress, header.count, payload.baseAddress, payload.count, output)
     }
 
     /// - Parameters:

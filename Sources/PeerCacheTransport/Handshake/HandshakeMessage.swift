@@ -137,9 +137,7 @@ struct AnswerMessage: Sendable {
 }
 
 extension [UInt8] {
-    mutating func append(bigEndian value: some FixedWidthInteger) {
-        Swift.withUnsafeBytes(of: value.bigEndian) { append(contentsOf: $0) }
-    }
+    mutating func append(bigEndian value: some FixedWidthInteger) { Swift.withUnsafeBytes(of: value.bigEndian) { append(contentsOf: $0) } }
 
     mutating func append(_ id: PeerID) {
         append(bigEndian: id.high)

@@ -19,8 +19,7 @@ package struct HashKey: Sendable, Redacted {
         switch (hashKey, security) {
         case (let bytes?, _):
             guard bytes.count >= ClusterSecret.byteCountMin else {
-                throw SecurityConfigurationError(
-                    message: "hashKey: \(bytes.count) bytes; it needs at least \(ClusterSecret.byteCountMin)")
+                throw SecurityConfigurationError(message: "hashKey: \(bytes.count) bytes; it needs at least \(ClusterSecret.byteCountMin)")
             }
             root = try ClusterSecret(bytes)
         case (nil, .insecure): root = .empty

@@ -44,11 +44,9 @@ package struct ListenerHandshake: Sendable {
     /// - Parameter bytes: The 128 bytes received.
     /// - Complexity: Two X25519 operations and six HMACs, or the same as ``refusal(of:)`` if the hello is rejected.
     package mutating func handle(hello bytes: [UInt8]) -> ListenerStep {
-        guard case .waitingForHello = state else {
-            state = .ended
-            return .close(.outOfOrder)
-        }
+        let previousState = state
         state = .ended
+        guard case .waitingForHello = previousState else { return .close(.outOfOrder) }
         do { return .answer(try answer(screen(bytes).get())) } catch { return Self.rejection(for: error) }
     }
 

@@ -72,8 +72,7 @@ package final class ConnectionDirectory: Sendable {
     /// Stops using the connection for new requests. Requests in flight can still complete.
     func retire(_ id: ConnectionID) {
         state.withLock { state in
-            guard let connection = state.byID[id] else { return }
-            Self.remove(connection, from: &state)
+            if let connection = state.byID[id] { Self.remove(connection, from: &state) }
         }
     }
 

@@ -37,7 +37,10 @@ final class MembershipDriver: Sendable {
     func finish(isLeaving: Bool) async -> Bool {
         await loop.perform {
             if isLeaving { self.step(.command(.stopped)) }
-            self.stop()
+            self.state.withLock { state in
+                state.isStopped = true
+                state.timer?.cancel()
+            }
         }
     }
 
@@ -51,13 +54,6 @@ final class MembershipDriver: Sendable {
     var healthScore: Int { state.withLock { $0.machine.healthScore } }
 
     var myRecord: MemberRecord { state.withLock { $0.machine.me } }
-
-    private func stop() {
-        state.withLock { state in
-            state.isStopped = true
-            state.timer?.cancel()
-        }
-    }
 
     private func step(_ input: GossipMachine.Input) {
         let now = transport.clock.now()

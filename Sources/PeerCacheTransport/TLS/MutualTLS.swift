@@ -56,9 +56,7 @@ package final class MutualTLS: Sendable {
     }
 
     /// Reloads the files periodically until cancelled. Reading them for each new connection could block an event loop.
-    package func reloadPeriodically() async {
-        while (try? await ClusterClock.sleep(for: period)) != nil { refresh() }
-    }
+    package func reloadPeriodically() async { while (try? await ClusterClock.sleep(for: period)) != nil { refresh() } }
 
     /// Reloads changed files without affecting open connections. Invalid files may be partly written, so the next reload retries them.
     private func refresh() {

@@ -84,9 +84,7 @@ final class CertificateGate: ChannelInboundHandler {
         context.close(promise: nil)
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isOpen { context.fireChannelRead(data) }
-    }
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) { if isOpen { context.fireChannelRead(data) } }
 
     /// Ignores unclean TLS shutdowns, so that a closed connection looks the same as without TLS. Frames are length-prefixed, so truncation
     /// is detected without a TLS close notification.
