@@ -48,8 +48,8 @@ package final class ClusterClock: Sendable {
 
     /// Returns the monotonic time and the hybrid clock's reading. Takes one lock.
     package func now() -> Instant {
-        let now = Self.monotonicNanoseconds, counted = Self.counted(now, testClock)
-        return Instant(nanoseconds: now, hlc: time.withLock { $0.reading(at: counted) })
+        let now = Self.monotonicNanoseconds, adjusted = Self.counted(now, testClock)
+        return Instant(nanoseconds: now, hlc: time.withLock { $0.reading(at: adjusted) })
     }
 
     /// Like ``now()``, but the monotonic time follows the test clock too, so that tests can trigger load timeouts.
@@ -79,8 +79,8 @@ package final class ClusterClock: Sendable {
     /// Like ``mint(above:)``, but returns `nil` if the value is later than `limitMilliseconds`. The value itself is checked, so it stays
     /// within the limit even if the thread is paused afterwards.
     package func mint(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
-        let minted = mint(above: clock)
-        return minted >> 16 > limitMilliseconds ? nil : minted
+        let reading = mint(above: clock)
+        return reading >> 16 > limitMilliseconds ? nil : reading
     }
 
     /// Whether a stamp is plausible, meaning that it is not too far in the future.

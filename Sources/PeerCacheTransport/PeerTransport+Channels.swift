@@ -76,13 +76,13 @@ extension PeerTransport {
     private static func setLimits(_ channel: any Channel) {
         channel.closeOnExec()
         #if canImport(Darwin)
-        let name: CInt = 0x201
+        let optionNumber: CInt = 0x201
         #else
-        let name: CInt = 25
+        let optionNumber: CInt = 25
         let timeout = ChannelOptions.tcpOption(NIOBSDSocket.Option(rawValue: 18))  // TCP_USER_TIMEOUT, milliseconds
         try? channel.syncOptions?.setOption(timeout, value: userTimeoutMilliseconds)
         #endif
-        let option = ChannelOptions.tcpOption(NIOBSDSocket.Option(rawValue: name))  // TCP_NOTSENT_LOWAT
+        let option = ChannelOptions.tcpOption(NIOBSDSocket.Option(rawValue: optionNumber))  // TCP_NOTSENT_LOWAT
         try? channel.syncOptions?.setOption(option, value: unsentBytesMax)
     }
 
@@ -188,8 +188,8 @@ extension PeerTransport {
     /// Records that the listener is answering this hello, so that a dial that reached this process itself can be detected.
     func recordHello(_ hello: [UInt8]) {
         state.withLock { state in
-            guard let own = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
-            state.hellos[own.key]?.wasReceivedLocally = true
+            guard let entry = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
+            state.hellos[entry.key]?.wasReceivedLocally = true
         }
     }
 

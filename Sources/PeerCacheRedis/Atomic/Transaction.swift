@@ -79,16 +79,16 @@ struct Transaction: Sendable {
             case .reply, .task, .transaction, .close: nil
             }
         }
-        var whole = AtomicCommand(
+        var combined = AtomicCommand(
             keys: commands.flatMap(\.keys), isReadOnly: commands.allSatisfy(\.isReadOnly),
             needsValues: commands.contains(where: \.needsValues), runsScript: commands.contains(where: \.runsScript), watched: watched,
             body: { space throws(AtomicCommand.Interruption) in try Self.run(commands, &space) })
-        let changed = commands.flatMap { Set($0.keys.map(\.database)).subtracting($0.plainDatabases) }
-        whole.plainDatabases = Set(commands.flatMap(\.plainDatabases)).subtracting(changed)
-        whole.onlyOverwrites = commands.allSatisfy(\.onlyOverwrites)
-        if isPlain { whole.runWithoutLocks = { await runPlans(server) } }
+        let modifiedDatabases = commands.flatMap { Set($0.keys.map(\.database)).subtracting($0.plainDatabases) }
+        combined.plainDatabases = Set(commands.flatMap(\.plainDatabases)).subtracting(modifiedDatabases)
+        combined.onlyOverwrites = commands.allSatisfy(\.onlyOverwrites)
+        if isPlain { combined.runWithoutLocks = { await runPlans(server) } }
         await preload(steps, server)
-        return await AtomicRunner.run(whole, on: server)
+        return await AtomicRunner.run(combined, on: server)
     }
 
     private static func run(_ commands: [AtomicCommand], _ space: inout KeySpace) throws(AtomicCommand.Interruption) -> Reply {

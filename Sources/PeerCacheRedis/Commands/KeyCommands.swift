@@ -52,8 +52,8 @@ extension Command {
         while let index = rest.popFirst() {
             if arguments.has("REPLACE", at: index) {
                 replaces = true
-            } else if arguments.has("DB", at: index), let value = rest.popFirst() {
-                guard let number = arguments.integer(value) else { throw .notInteger }
+            } else if arguments.has("DB", at: index), let valueIndex = rest.popFirst() {
+                guard let number = arguments.integer(valueIndex) else { throw .notInteger }
                 guard server.databases.indices ~= Int(clamping: number) else { throw CommandError("ERR DB index is out of range") }
                 target = Int(number)
             } else {
@@ -91,8 +91,8 @@ extension Command {
     private static func memory(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
         switch (arguments.text(1).uppercased(), arguments.count) {
         case ("USAGE", 3), ("USAGE", 5):
-            let key = arguments.byteCount(2)
-            return inspectValue(arguments, session) { .integer(Int64(key + $0.readableBytes + 64)) }
+            let keyBytes = arguments.byteCount(2)
+            return inspectValue(arguments, session) { .integer(Int64(keyBytes + $0.readableBytes + 64)) }
         case ("DOCTOR", _), ("MALLOC-STATS", _), ("PURGE", _), ("STATS", _):
             throw CommandError("NOTSUPPORTED PeerCache does not provide these statistics. Use INFO memory")
         default: return .reply(try help(arguments, "USAGE key"))

@@ -94,13 +94,13 @@ struct ScanOptions: Sendable {
         while let index = rest.popFirst() {
             if !scansKeys, arguments.has("NOVALUES", at: index) {
                 wantsValues = false
-            } else if arguments.has("MATCH", at: index), let value = rest.popFirst() {
-                glob = try KeyListing.pattern(arguments, at: value)
-            } else if arguments.has("COUNT", at: index), let value = rest.popFirst() {
-                guard let count = arguments.integer(value) else { throw .notInteger }
+            } else if arguments.has("MATCH", at: index), let valueIndex = rest.popFirst() {
+                glob = try KeyListing.pattern(arguments, at: valueIndex)
+            } else if arguments.has("COUNT", at: index), let valueIndex = rest.popFirst() {
+                guard let count = arguments.integer(valueIndex) else { throw .notInteger }
                 guard count > 0 else { throw .syntax }
-            } else if scansKeys, arguments.has("TYPE", at: index), let value = rest.popFirst() {
-                type = arguments.text(value).lowercased()
+            } else if scansKeys, arguments.has("TYPE", at: index), let valueIndex = rest.popFirst() {
+                type = arguments.text(valueIndex).lowercased()
             } else {
                 throw .syntax
             }

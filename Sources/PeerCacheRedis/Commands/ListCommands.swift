@@ -39,9 +39,9 @@ extension Command {
     private static func isLeft(_ arguments: Arguments) -> Bool { arguments.withBytes(0) { Arguments.upper($0[0]) == UInt8(ascii: "L") } }
 
     private static func push(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let new = (2..<arguments.count).map { arguments.buffer($0) }, isLeft = isLeft(arguments)
+        let elements = (2..<arguments.count).map { arguments.buffer($0) }, isLeft = isLeft(arguments)
         return change(arguments.array(1)) { list in
-            list = isLeft ? new.reversed() + list : list + new
+            list = isLeft ? elements.reversed() + list : list + elements
             return .integer(Int64(list.count))
         }
     }
@@ -77,14 +77,14 @@ extension Command {
     }
 
     private static func lrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let part = try IndexRange(arguments)
-        return read(arguments) { .list($0[part.of($0.count)].map { .bytes($0) }) }
+        let range = try IndexRange(arguments)
+        return read(arguments) { .list($0[range.of($0.count)].map { .bytes($0) }) }
     }
 
     private static func ltrim(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let part = try IndexRange(arguments)
+        let range = try IndexRange(arguments)
         return change(arguments.array(1)) { list in
-            list = Array(list[part.of(list.count)])
+            list = Array(list[range.of(list.count)])
             return .ok
         }
     }
@@ -114,7 +114,7 @@ extension Command {
         }
         guard seconds >= 0 else { throw CommandError("ERR timeout is negative") }
         let command = popFirst(of: keys.map { DatabaseKey($0, in: session.database) })
-        let end = seconds == 0 ? Int64.max : ClusterClock.monotonicNanoseconds + Int64(seconds * 1e9)
+        let deadline = seconds == 0 ? Int64.max : ClusterClock.monotonicNanoseconds + Int64(seconds * 1e9)
         // As in Redis, the client's later commands wait for this one, regardless of their keys.
         return .task(.all) {
             var pause: Int64 = 5_000_000
@@ -124,9 +124,9 @@ extension Command {
                 }
                 let reply = await AtomicRunner.run(command, on: server)
                 if reply != .null { return reply }
-                let left = end - ClusterClock.monotonicNanoseconds
-                guard left > 0 else { return .nullList }
-                try? await Task.sleep(for: .nanoseconds(min(pause, left)))
+                let remaining = deadline - ClusterClock.monotonicNanoseconds
+                guard remaining > 0 else { return .nullList }
+                try? await Task.sleep(for: .nanoseconds(min(pause, remaining)))
                 pause = min(2 * pause, 100_000_000)
             }
         }

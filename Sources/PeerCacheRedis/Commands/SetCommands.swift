@@ -67,15 +67,15 @@ extension Command {
         guard !options.contains("INCR") || arguments.count - index == 2 else {
             throw CommandError("ERR INCR option supports a single increment-element pair")
         }
-        var new: [(member: ByteBuffer, score: Double)] = []
+        var members: [(member: ByteBuffer, score: Double)] = []
         for index in stride(from: index, to: arguments.count, by: 2) {
             guard let score = Score.read(arguments.text(index)) else { throw .notDecimal }
-            new.append((arguments.buffer(index + 1), score))
+            members.append((arguments.buffer(index + 1), score))
         }
-        return change(arguments) { [new, options] set throws(CommandError) in
+        return change(arguments) { [members, options] set throws(CommandError) in
             var added: Int64 = 0, changed: Int64 = 0, last = Reply.null
-            if new.count > 8 { set.index() }
-            for (member, number) in new {
+            if members.count > 8 { set.index() }
+            for (member, number) in members {
                 let old = set[member].map(Score.of), score = options.contains("INCR") ? (old ?? 0) + number : number
                 if score.isNaN { throw CommandError("ERR resulting score is not a number (NaN)") }
                 if let old {
@@ -184,9 +184,9 @@ private struct SortedRange: Sendable {
                     || scores.excludesHigh && score == scores.high
             }
         }
-        found.sort { one, other in
-            one.score != other.score
-                ? one.score < other.score : one.field.name.readableBytesView.lexicographicallyPrecedes(other.field.name.readableBytesView)
+        found.sort { lhs, rhs in
+            lhs.score != rhs.score
+                ? lhs.score < rhs.score : lhs.field.name.readableBytesView.lexicographicallyPrecedes(rhs.field.name.readableBytesView)
         }
         if isReversed { found.reverse() }
         if let part { found = Array(found[part.of(found.count)]) }

@@ -81,11 +81,11 @@ extension Command {
     }
 
     private static func getrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let part = try IndexRange(arguments)
+        let range = try IndexRange(arguments)
         return KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
             guard let value = try state.string() else { return .string("") }
-            let part = part.of(value.readableBytes)
-            return .value(value.getSlice(at: value.readerIndex + part.lowerBound, length: part.count))
+            let range = range.of(value.readableBytes)
+            return .value(value.getSlice(at: value.readerIndex + range.lowerBound, length: range.count))
         }
     }
 
@@ -165,17 +165,17 @@ extension Command {
     private static func setrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard let offset = arguments.integer(2) else { throw .notInteger }
         guard offset >= 0 else { throw CommandError("ERR offset is out of range") }
-        let part = arguments.buffer(3)
+        let patch = arguments.buffer(3)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
             var value = try state.string() ?? ByteBuffer()
-            guard part.readableBytes > 0 else { return .integer(Int64(value.readableBytes)) }
-            guard offset <= Int64(state.limits.valueBytesMax - part.readableBytes) else {
+            guard patch.readableBytes > 0 else { return .integer(Int64(value.readableBytes)) }
+            guard offset <= Int64(state.limits.valueBytesMax - patch.readableBytes) else {
                 throw CommandError("ERR string exceeds maximum allowed size, which is \(state.limits.valueBytesMax) bytes here")
             }
             let start = Int(offset), gap = start - value.readableBytes
             if gap > 0 { value.writeRepeatingByte(0, count: gap) }
-            value.setBuffer(part, at: value.readerIndex + start)
-            let end = value.readerIndex + start + part.readableBytes
+            value.setBuffer(patch, at: value.readerIndex + start)
+            let end = value.readerIndex + start + patch.readableBytes
             if end > value.writerIndex { value.moveWriterIndex(to: end) }
             state.replace(value)
             return .integer(Int64(value.readableBytes))

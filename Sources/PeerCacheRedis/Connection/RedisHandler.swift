@@ -235,9 +235,9 @@ final class RedisHandler: ChannelInboundHandler {
     private func add(_ step: KeyStep, to kind: CommandBatch.Kind, _ database: Int, _ access: ReplyQueue.Access) {
         let byteCount = parser.command.bytes.readableBytes
         inFlightBytes += byteCount
-        let open = batches.firstIndex { $0.kind == kind && $0.database == database }
-        if open == nil { batches.append(CommandBatch(kind, database: database)) }
-        batches[open ?? batches.count - 1].append(step, number: queue.start(access, session.version), byteCount: byteCount)
+        let batchIndex = batches.firstIndex { $0.kind == kind && $0.database == database }
+        if batchIndex == nil { batches.append(CommandBatch(kind, database: database)) }
+        batches[batchIndex ?? batches.count - 1].append(step, number: queue.start(access, session.version), byteCount: byteCount)
     }
 
     private func startBatches(_ context: ChannelHandlerContext) {
@@ -255,7 +255,7 @@ final class RedisHandler: ChannelInboundHandler {
         _ numbers: [Int], _ byteCount: Int, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> [Reply]
     ) {
         let loop = context.eventLoop, bound = NIOLoopBound((self, context), eventLoop: loop)
-        let isStarted = tasks.start {
+        let taskID = tasks.start {
             let replies = await body()
             loop.execute {
                 let (handler, context) = bound.value
@@ -263,7 +263,7 @@ final class RedisHandler: ChannelInboundHandler {
                 if !handler.isClosed { handler.processPending(context) }
             }
         }
-        guard isStarted == nil else { return }
+        guard taskID == nil else { return }
         let refusal = Reply.error("TRYAGAIN the server is overloaded or stopping")
         finish(numbers, numbers.map { _ in refusal }, byteCount, context)
     }
@@ -338,10 +338,10 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// Updates this connection's share of the server's buffered input. The first 64 KiB are not counted.
     private func count(_ bytes: Int) {
-        let now = max(0, bytes - 64 << 10)
-        if now == countedBytes { return }
-        server.inputBytes.wrappingAdd(now - countedBytes, ordering: .relaxed)
-        countedBytes = now
+        let newCount = max(0, bytes - 64 << 10)
+        if newCount == countedBytes { return }
+        server.inputBytes.wrappingAdd(newCount - countedBytes, ordering: .relaxed)
+        countedBytes = newCount
     }
 }
 

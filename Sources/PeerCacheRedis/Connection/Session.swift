@@ -150,11 +150,11 @@ extension Session {
         let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimit)")
         let keys = command.keys.indices(count: arguments.count).filter { !arguments.isDiscarded($0) }
         guard command.overwritesValue, !keys.isEmpty, transaction == nil else { return refuse(error) }
-        let drop = KeyOperation.change { state throws(CommandError) -> Reply in
+        let removal = KeyOperation.change { state throws(CommandError) -> Reply in
             state.remove()
             return .error(error.text)
         }
-        return .keys(KeyPlan(keys.map { KeyStep(key: arguments.array($0), operation: drop) }, .ok), database: database)
+        return .keys(KeyPlan(keys.map { KeyStep(key: arguments.array($0), operation: removal) }, .ok), database: database)
     }
 }
 

@@ -57,8 +57,10 @@ final class ChangeQueue: Sendable {
                 let bodies = [body] + followers.map(\.body)
                 func decide(_ stored: StoredValue?) -> (KeyChange, [[Reply]]) {
                     var state = KeyState(stored, limits), replies: [[Reply]] = []
-                    let end = ClusterClock.monotonicNanoseconds + Self.nanosecondsMax
-                    for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < end { replies.append(body(&state)) }
+                    let batchDeadline = ClusterClock.monotonicNanoseconds + Self.nanosecondsMax
+                    for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < batchDeadline {
+                        replies.append(body(&state))
+                    }
                     return (state.change, replies)
                 }
                 // Use the deadline of the caller that leads this batch. That caller has waited longest, so its deadline is the earliest.
@@ -80,10 +82,10 @@ final class ChangeQueue: Sendable {
         }
     }
 
-    /// Makes the next waiting caller the leader of a new batch. `left` holds the updates that the previous batch did not complete.
-    private func promoteNextLeader(_ lane: Lane, _ left: [PendingChange]) {
+    /// Makes the next waiting caller the leader of a new batch. `unfinished` holds the updates that the previous batch did not complete.
+    private func promoteNextLeader(_ lane: Lane, _ unfinished: [PendingChange]) {
         let next = waiting.withLock { waiting in
-            let all = left + (waiting[lane] ?? []), next = Array(all.prefix(Self.countMax))
+            let all = unfinished + (waiting[lane] ?? []), next = Array(all.prefix(Self.countMax))
             waiting[lane] = next.isEmpty ? nil : Array(all.dropFirst(next.count))
             return next
         }

@@ -33,21 +33,21 @@ enum CollectionValue: String, CaseIterable {
         guard var value else { return [] }
         guard Self(of: value) == self else { throw .wrongType }
         value.moveReaderIndex(forwardBy: marker.count)
-        var texts: [ByteBuffer] = []
+        var elements: [ByteBuffer] = []
         while value.readableBytes > 0 {
-            guard let text = value.readLengthPrefixedSlice(as: UInt32.self) else { throw .wrongType }
-            texts.append(text)
+            guard let element = value.readLengthPrefixedSlice(as: UInt32.self) else { throw .wrongType }
+            elements.append(element)
         }
-        return texts
+        return elements
     }
 
-    func value(of texts: [ByteBuffer]) -> ByteBuffer {
+    func value(of elements: [ByteBuffer]) -> ByteBuffer {
         var value = ByteBuffer()
-        value.reserveCapacity(marker.count + texts.reduce(0) { $0 + 4 + $1.readableBytes })
+        value.reserveCapacity(marker.count + elements.reduce(0) { $0 + 4 + $1.readableBytes })
         value.writeBytes(marker)
-        for text in texts {
-            value.writeInteger(UInt32(truncatingIfNeeded: text.readableBytes))
-            value.writeImmutableBuffer(text)
+        for element in elements {
+            value.writeInteger(UInt32(truncatingIfNeeded: element.readableBytes))
+            value.writeImmutableBuffer(element)
         }
         return value
     }

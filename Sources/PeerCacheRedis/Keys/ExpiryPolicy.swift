@@ -37,13 +37,13 @@ struct ExpiryPolicy: Sendable {
     /// Converts a cache entry for clients. `readAt` is the cluster time of the read, and is only evaluated if there is a default TTL.
     func value(_ entry: ByteCache.Entry, readAt: @autoclosure () -> Stamp) -> StoredValue {
         var value = StoredValue(value: entry.value, ttl: nil, stamp: entry.stamp)
-        guard let left = entry.ttl else { return value }
+        guard let remaining = entry.ttl else { return value }
         if let defaultTTL, entry.tags.isEmpty {
-            let lifetime = left + .milliseconds(Int64(readAt().milliseconds) - Int64(entry.stamp.milliseconds))
+            let lifetime = remaining + .milliseconds(Int64(readAt().milliseconds) - Int64(entry.stamp.milliseconds))
             let excess = lifetime - defaultTTL - defaultPadding
             value.hasDefaultTTL = excess > .zero - Self.tick && excess <= Self.delayMax
         }
-        value.ttl = max(left - (value.hasDefaultTTL ? defaultPadding : Self.tick), .milliseconds(1))
+        value.ttl = max(remaining - (value.hasDefaultTTL ? defaultPadding : Self.tick), .milliseconds(1))
         return value
     }
 
@@ -60,11 +60,13 @@ struct ExpiryPolicy: Sendable {
             return .store(value, ttl: ttl, tags: tags)
         case .replace(let value):
             if hasDefaultTTL { return .store(value, ttl: stored(nil).ttl) }
-            guard defaultTTL != nil, let entry, let left = entry.ttl else { return .replace(value) }
+            guard defaultTTL != nil, let entry, let remaining = entry.ttl else { return .replace(value) }
             // The rewritten value's lifetime is only the remaining TTL. Tag the value as explicit if and only if that lifetime could be
             // mistaken for the default TTL.
-            if resemblesDefault(left) { return entry.tags.isEmpty ? .store(value, ttl: left, tags: Self.explicitTag) : .replace(value) }
-            return entry.tags == Self.explicitTag ? .store(value, ttl: left) : .replace(value)
+            if resemblesDefault(remaining) {
+                return entry.tags.isEmpty ? .store(value, ttl: remaining, tags: Self.explicitTag) : .replace(value)
+            }
+            return entry.tags == Self.explicitTag ? .store(value, ttl: remaining) : .replace(value)
         }
     }
 

@@ -12,9 +12,9 @@ struct HashValue: Sendable {
     /// Decodes a stored value. A missing value produces an empty collection.
     init(_ value: ByteBuffer?, _ kind: CollectionValue = .hash) throws(CommandError) {
         self.kind = kind
-        let texts = try kind.elements(of: value)
-        guard texts.count % 2 == 0 else { throw .wrongType }
-        fields = stride(from: 0, to: texts.count, by: 2).map { (texts[$0], texts[$0 + 1]) }
+        let elements = try kind.elements(of: value)
+        guard elements.count % 2 == 0 else { throw .wrongType }
+        fields = stride(from: 0, to: elements.count, by: 2).map { (elements[$0], elements[$0 + 1]) }
     }
 
     var bytes: ByteBuffer { kind.value(of: fields.flatMap { [$0.name, $0.value] }) }

@@ -163,13 +163,13 @@ struct KeyRunner: Sendable {
     func run(_ steps: [KeyStep], _ replies: [Reply?]? = nil) async -> [Reply] {
         var replies = replies ?? [Reply?](repeating: nil, count: steps.count)
         for (index, step) in steps.enumerated() where replies[index] == nil { replies[index] = replyForOversizedKey(of: step) }
-        let open = steps.indices.filter { replies[$0] == nil }
-        if open.count == 1 {
-            replies[open[0]] = await run([steps[open[0]]], of: steps[open[0]].key).first
-        } else if open.allSatisfy({ steps[$0].operation.isReadOfValue }) {
-            await read(open, of: steps, &replies)
+        let pending = steps.indices.filter { replies[$0] == nil }
+        if pending.count == 1 {
+            replies[pending[0]] = await run([steps[pending[0]]], of: steps[pending[0]].key).first
+        } else if pending.allSatisfy({ steps[$0].operation.isReadOfValue }) {
+            await read(pending, of: steps, &replies)
         } else {
-            await change(open, of: steps, &replies)
+            await change(pending, of: steps, &replies)
         }
         return replies.map { $0 ?? .null }
     }
@@ -205,8 +205,8 @@ struct KeyRunner: Sendable {
         }
     }
 
-    private func read(_ open: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        var rest = open[...], count = Self.initialReadBatchSize, bytes = 0
+    private func read(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
+        var rest = pending[...], count = Self.initialReadBatchSize, bytes = 0
         while !rest.isEmpty {
             let batch = rest.prefix(count)
             rest = rest.dropFirst(count)
@@ -217,18 +217,18 @@ struct KeyRunner: Sendable {
                 bytes += replies[index]?.byteCount ?? 0
                 guard bytes <= limits.replyBytesMax else {
                     let error = Reply.error("ERR the values exceed \(limits.replyBytesMax) bytes in total. Request fewer keys at a time")
-                    for index in open { replies[index] = error }
+                    for index in pending { replies[index] = error }
                     return
                 }
             }
-            let average = bytes / max(1, open.count - rest.count)
+            let average = bytes / max(1, pending.count - rest.count)
             count = min(Self.readMax, max(16, limits.replyBytesMax / 8 / max(1, average)))
         }
     }
 
-    private func change(_ open: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
+    private func change(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
         // The steps are grouped by key, and the groups start in the order of their first steps.
-        let groups: [[Int]] = Dictionary(grouping: open, by: { steps[$0].key }).values.sorted { $0[0] < $1[0] }
+        let groups: [[Int]] = Dictionary(grouping: pending, by: { steps[$0].key }).values.sorted { $0[0] < $1[0] }
         let totalBytes = ReplyBytes()
         await withTaskGroup(of: ([Int], [Reply]).self) { tasks in
             var waiting = groups[...]

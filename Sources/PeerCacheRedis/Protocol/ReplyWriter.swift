@@ -65,18 +65,18 @@ package struct ReplyWriter: Sendable {
         }
     }
 
-    private mutating func head(_ sign: UInt8, _ number: Int64) {
-        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 24) { Self.put(sign, number, into: $0) }
+    private mutating func head(_ typeByte: UInt8, _ number: Int64) {
+        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 24) { Self.put(typeByte, number, into: $0) }
     }
 
     /// Writes a type byte, a number and CRLF. Returns the number of bytes written, which is at most 23.
-    private static func put(_ sign: UInt8, _ number: Int64, into target: UnsafeMutableRawBufferPointer) -> Int {
+    private static func put(_ typeByte: UInt8, _ number: Int64, into target: UnsafeMutableRawBufferPointer) -> Int {
         var rest = number.magnitude, digits = 1, scale = rest
         while scale >= 10 {
             scale /= 10
             digits += 1
         }
-        target[0] = sign
+        target[0] = typeByte
         if number < 0 { target[1] = 0x2D }
         let end = digits + (number < 0 ? 2 : 1)
         var index = end
@@ -90,11 +90,11 @@ package struct ReplyWriter: Sendable {
     }
 
     /// Writes a single-line reply. The text may echo client input, so control characters that could end the line are replaced with spaces.
-    private mutating func line(_ sign: UInt8, _ text: String) {
+    private mutating func line(_ typeByte: UInt8, _ text: String) {
         var text = text
         text.withUTF8 { text in
             _ = buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: text.count + 3) { target in
-                target[0] = sign
+                target[0] = typeByte
                 for index in text.indices { target[index + 1] = max(0x20, text[index]) }
                 (target[text.count + 1], target[text.count + 2]) = (0x0D, 0x0A)
                 return text.count + 3

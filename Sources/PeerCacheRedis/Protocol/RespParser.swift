@@ -85,9 +85,9 @@ package struct RespParser: Sendable {
                     finish(&input)
                     return true
                 }
-                guard let sign = input.getInteger(at: input.readerIndex + position, as: UInt8.self) else { return false }
-                guard sign == UInt8(ascii: "$") else {
-                    let shown = 0x21...0x7E ~= sign ? String(UnicodeScalar(sign)) : "\\x" + String(sign, radix: 16)
+                guard let typeByte = input.getInteger(at: input.readerIndex + position, as: UInt8.self) else { return false }
+                guard typeByte == UInt8(ascii: "$") else {
+                    let shown = 0x21...0x7E ~= typeByte ? String(UnicodeScalar(typeByte)) : "\\x" + String(typeByte, radix: 16)
                     throw ProtocolError(reason: "expected '$', got '\(shown)'")
                 }
                 guard let count = try number(input, "invalid bulk length") else { return false }
@@ -188,9 +188,9 @@ package struct RespParser: Sendable {
 
     /// Consumes one line from the input and returns it without its terminator. Returns nil if the line is incomplete.
     private func line(_ input: inout ByteBuffer) throws(ProtocolError) -> [UInt8]? {
-        let seen = input.readableBytesView.prefix(Self.lineBytesMax + 1)
-        guard let end = seen.firstIndex(of: 0x0A) else {
-            if seen.count > Self.lineBytesMax { throw ProtocolError(reason: "too big inline request") }
+        let searched = input.readableBytesView.prefix(Self.lineBytesMax + 1)
+        guard let end = searched.firstIndex(of: 0x0A) else {
+            if searched.count > Self.lineBytesMax { throw ProtocolError(reason: "too big inline request") }
             return nil
         }
         var line = input.readBytes(length: end - input.readerIndex) ?? []

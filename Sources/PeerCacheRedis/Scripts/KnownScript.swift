@@ -121,8 +121,8 @@ struct KnownScript: Sendable {
     private static func extend(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let extra = try ttl(arguments[1], .milliseconds), replaces = arguments[2] != ByteBuffer(string: "0")
         return ifEqual(arguments[0]) { state in
-            guard let left = state.ttl else { return .integer(0) }
-            let duration = replaces ? extra : left + extra
+            guard let remaining = state.ttl else { return .integer(0) }
+            let duration = replaces ? extra : remaining + extra
             if duration > .zero { state.expire(after: duration) }
             return .integer(1)
         }

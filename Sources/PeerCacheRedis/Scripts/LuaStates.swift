@@ -43,8 +43,8 @@ final class LuaStates: Sendable {
 
     /// Returns the script's compilation error, or nil if it compiles. Exceeding a limit also gives nil, and `EVALSHA` reports that later.
     func compilationError(in script: Script) -> String? {
-        let end = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
-        if case .failed(let text) = end { return text }
+        let outcome = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
+        if case .failed(let text) = outcome { return text }
         return nil
     }
 
@@ -62,21 +62,21 @@ final class LuaStates: Sendable {
         var reply = peercache_reply()
         defer { peercache_reply_free(&reply) }
         // Copy the script, keys and arguments into one buffer, and pass pointers into that buffer to the C code.
-        var bytes = script.text, ends = [bytes.count]
+        var bytes = script.text, endOffsets = [bytes.count]
         for key in keys {
             bytes += key
-            ends.append(bytes.count)
+            endOffsets.append(bytes.count)
         }
         for argument in arguments {
             bytes += argument.readableBytesView
-            ends.append(bytes.count)
+            endOffsets.append(bytes.count)
         }
-        let end = withoutActuallyEscaping(commands) { commands in
+        let status = withoutActuallyEscaping(commands) { commands in
             let commands = Commands(commands)
             return bytes.withUnsafeBytes { bytes in
                 let start = bytes.baseAddress?.assumingMemoryBound(to: CChar.self)
                 var from = 0
-                let texts = ends.map { end in
+                let texts = endOffsets.map { end in
                     defer { from = end }
                     return peercache_text(bytes: start.map { $0 + from }, count: end - from)
                 }
@@ -101,7 +101,7 @@ final class LuaStates: Sendable {
             }
         }
         let result = UnsafeRawBufferPointer(start: reply.bytes, count: reply.count)
-        switch end {
+        switch status {
         case peercache_script_done: return .returned(onlyCompiles ? .null : Reply(scriptResult: result))
         case peercache_script_failed: return .failed(String(decoding: result, as: UTF8.self))
         case peercache_script_stopped: return .stopped

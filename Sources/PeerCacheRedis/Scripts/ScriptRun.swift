@@ -31,7 +31,7 @@ struct ScriptRun: Sendable {
     private func run(_ space: inout KeySpace, within time: Duration) throws(AtomicCommand.Interruption) -> Reply {
         var interruption: AtomicCommand.Interruption?, frozenTime: Reply?
         space.beginSavepoint()
-        let end = server.luaStates.run(script, keys: keys, arguments: arguments, within: time) { arguments in
+        let outcome = server.luaStates.run(script, keys: keys, arguments: arguments, within: time) { arguments in
             do throws(AtomicCommand.Interruption) {
                 switch call(arguments, &frozenTime) {
                 case .reply(let reply): return reply
@@ -47,7 +47,7 @@ struct ScriptRun: Sendable {
         if let interruption { throw interruption }
         // As in Redis, a script that throws keeps its writes. A script that exceeds a limit can stop anywhere, so it is rolled back.
         let (reply, keepsWrites): (Reply, Bool) =
-            switch end {
+            switch outcome {
             case .returned(let reply): (reply, true)
             case .failed(let text): (.error(text), true)
             case .outOfMemory: (Self.outOfMemory, false)

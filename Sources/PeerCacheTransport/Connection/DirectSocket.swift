@@ -16,15 +16,15 @@ final class DirectSocket: Sendable {
 
     /// Returns nil if the process is near its descriptor limit or the channel has no socket. Must be called on the event loop.
     init?(_ channel: any Channel) {
-        let copy = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) {
+        let duplicate = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) {
             fcntl($0, F_DUPFD_CLOEXEC, 0)
         }
-        guard let copy, copy >= 0 else { return nil }
-        guard !FileDescriptors.isNearLimit(newDescriptor: copy) else {
-            close(copy)
+        guard let duplicate, duplicate >= 0 else { return nil }
+        guard !FileDescriptors.isNearLimit(newDescriptor: duplicate) else {
+            close(duplicate)
             return nil
         }
-        descriptor = copy
+        descriptor = duplicate
     }
 
     deinit { close(descriptor) }

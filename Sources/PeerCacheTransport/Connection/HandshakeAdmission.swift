@@ -70,16 +70,16 @@ final class HandshakeAdmission: Sendable {
     /// Takes a token from the bucket that rate-limits key agreements. Returns `false` if none is available for this host.
     func allowsKeyAgreement(with host: String, nowNanoseconds: Int64) -> Bool {
         state.withLock { state in
-            let full = Double(Self.agreementsPerSecond)
+            let capacity = Double(Self.agreementsPerSecond)
             let elapsed = Double(nowNanoseconds - state.refilledNanoseconds) / 1e9
-            state.agreements = min(full, state.agreements + max(0, elapsed) * full)
+            state.agreements = min(capacity, state.agreements + max(0, elapsed) * capacity)
             state.refilledNanoseconds = nowNanoseconds
             if nowNanoseconds - state.countedSinceNanoseconds >= 1_000_000_000 {
                 state.agreementsOf.removeAll(keepingCapacity: true)
                 state.countedSinceNanoseconds = nowNanoseconds
             }
             let count = state.agreementsOf[host, default: 0]
-            guard state.agreements >= (count < Self.agreementsPerHost ? 1 : full / 2) else { return false }
+            guard state.agreements >= (count < Self.agreementsPerHost ? 1 : capacity / 2) else { return false }
             state.agreements -= 1
             state.agreementsOf[host] = count + 1
             return true

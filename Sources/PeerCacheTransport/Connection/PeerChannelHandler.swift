@@ -105,14 +105,14 @@ final class PeerChannelHandler: ChannelInboundHandler {
     func channelInactive(context: ChannelHandlerContext) {
         timeout?.cancel()
         sweeper?.cancel()
-        let before = phase
+        let previousPhase = phase
         phase = .ended
-        switch before {
+        switch previousPhase {
         case .open(let connection):
             connection.closed()
             owner.requestHandler.closed(connection)
-            let ending: Evidence = connection.hasGivenUp ? .timedOut : .closedByPeer(isDuplicate ? .duplicate : nil)
-            owner.ended(id, connection, evidence ?? ending)
+            let closeOutcome: Evidence = connection.hasGivenUp ? .timedOut : .closedByPeer(isDuplicate ? .duplicate : nil)
+            owner.ended(id, connection, evidence ?? closeOutcome)
         case .dialing, .listening, .hello:
             // The connection was accepted, but closed or reset before the handshake finished.
             owner.ended(id, nil, evidence == .resetByPeer ? .refused : evidence ?? .refused)

@@ -55,7 +55,7 @@ extension PeerConnection {
     func flush() {
         while true {
             let isWritable = channel.isWritable
-            var admits = false
+            var shouldAdmit = false
             var (urgent, block, hasMore): (OutgoingFrames?, OutgoingFrames?, Bool) = state.withLock { state in
                 guard isWritable, !state.isClosed else {
                     // `writabilityChanged` resumes the flush. Mark it as scheduled until then, so that callers do not wake the loop.
@@ -64,7 +64,7 @@ extension PeerConnection {
                     return (nil, nil, false)
                 }
                 state.stalledSince = nil
-                if state.frames.byteCount < Self.aheadOfChunks { admits = appendChunk(&state) && !state.room.waiting.isEmpty }
+                if state.frames.byteCount < Self.aheadOfChunks { shouldAdmit = appendChunk(&state) && !state.room.waiting.isEmpty }
                 // Read the clock under the lock, so that a frame's reading is never older than a stamp in it.
                 let urgent = takeUrgent(&state)
                 let block = state.frames.isEmpty ? nil : sealer.number(state.frames.takeBlock(hlc: clock.reading()))
@@ -85,7 +85,7 @@ extension PeerConnection {
                 if bytes == nil { channel.writeAndFlush(gossip, promise: nil) } else { channel.write(gossip, promise: nil) }
             }
             if let bytes { channel.writeAndFlush(bytes, promise: nil) }
-            if admits { admit() }
+            if shouldAdmit { admit() }
             if !hasMore { return }
         }
     }
@@ -112,15 +112,15 @@ extension PeerConnection {
     /// responses. Otherwise, requests fail immediately and the connection closes within ``ConnectionLimits/goodbyeTimeout``.
     package func close(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else {
-            let ended: ([PendingCall], Deque<PendingReservation>)? = state.withLock { state in
+            let waiters: ([PendingCall], Deque<PendingReservation>)? = state.withLock { state in
                 if state.ending.isFinal { return nil }
                 state.ending.isFinal = true
                 state.ending.deadline = ClusterClock.monotonicNanoseconds &+ limits.goodbyeTimeout.nanosecondsSaturating
                 state.ending.hasSentGoodbye = true
                 return takeAllWaiting(&state)
             }
-            guard let ended else { return }
-            end(ended)
+            guard let waiters else { return }
+            end(waiters)
             return channel.eventLoop.execute { self.channel.close(after: self.lastFrame(goodbye), within: self.limits.goodbyeTimeout) }
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ 10_000_000_000

@@ -51,17 +51,17 @@ extension PeerConnection {
 
         /// Removes and returns expired reservations. Also removes the oldest abandoned reservations if their total exceeds `leftBytesMax`.
         mutating func removeExpired(nowNanoseconds: Int64, leftBytesMax: Int) -> [PendingReservation] {
-            var expired: [PendingReservation] = [], rest = Deque<PendingReservation>(), leftBytes = 0
-            for one in waiting.reversed() {
-                let wasAbandoned = one.isAbandoned?() == true
-                if wasAbandoned { leftBytes += one.bytes }
-                if one.deadlineNanoseconds <= nowNanoseconds || (wasAbandoned && leftBytes > leftBytesMax) {
-                    expired.append(one)
+            var expired: [PendingReservation] = [], kept = Deque<PendingReservation>(), abandonedBytes = 0
+            for reservation in waiting.reversed() {
+                let wasAbandoned = reservation.isAbandoned?() == true
+                if wasAbandoned { abandonedBytes += reservation.bytes }
+                if reservation.deadlineNanoseconds <= nowNanoseconds || (wasAbandoned && abandonedBytes > leftBytesMax) {
+                    expired.append(reservation)
                 } else {
-                    rest.prepend(one)
+                    kept.prepend(reservation)
                 }
             }
-            waiting = rest
+            waiting = kept
             return expired
         }
     }
@@ -108,16 +108,16 @@ extension PeerConnection {
             })
     }
 
-    private func wait(_ waiting: PendingReservation) {
+    private func wait(_ reservation: PendingReservation) {
         let refusal: PeerCallError? = state.withLock { state in
             if state.isClosed { return .unreachable }
-            if case .call = waiting.id, state.ending.deadline != nil { return .unreachable }
+            if case .call = reservation.id, state.ending.deadline != nil { return .unreachable }
             if state.room.waiting.count >= limits.requestsMax { return .overloaded }
-            if waiting.isRetainedByQueue, state.room.retainedBytes + waiting.bytes > limits.largeBytesMax { return .overloaded }
-            state.room.waiting.append(waiting)
+            if reservation.isRetainedByQueue, state.room.retainedBytes + reservation.bytes > limits.largeBytesMax { return .overloaded }
+            state.room.waiting.append(reservation)
             return nil
         }
-        if let refusal { waiting.completion(refusal) } else { admit() }
+        if let refusal { reservation.completion(refusal) } else { admit() }
     }
 
     /// Releases a reservation. Either the value has been enqueued, which is accounted for separately, or it will not be sent.
@@ -144,19 +144,19 @@ extension PeerConnection {
     }
 
     private func withdraw(_ reservationID: ReservationID) {
-        guard let waiting = state.withLock({ $0.room.take(reservationID) }) else { return }
-        waiting.completion(.cancelled)
+        guard let reservation = state.withLock({ $0.room.take(reservationID) }) else { return }
+        reservation.completion(.cancelled)
         admit()  // The next waiter may fit now.
     }
 
     /// Stops sending a large response because the peer has cancelled the request.
     func drop(response id: UInt64) {
-        let (waiting, isSending): (PendingReservation?, Bool) = state.withLock { state in
+        let (reservation, isSending): (PendingReservation?, Bool) = state.withLock { state in
             if state.room.isEmpty { return (nil, false) }
             return (state.room.take(.response(id)), stopSending(id, isResponse: true, &state))
         }
-        waiting?.completion(.cancelled)
-        if waiting != nil || isSending { admit() }
+        reservation?.completion(.cancelled)
+        if reservation != nil || isSending { admit() }
     }
 
     /// Stops sending a value that no caller is waiting for. The lock must be held.

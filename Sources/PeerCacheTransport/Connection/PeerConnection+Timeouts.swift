@@ -6,24 +6,24 @@ internal import PeerCacheProtocol
 extension PeerConnection {
     /// Fails all pending requests and reservations after the channel has closed.
     func closed() {
-        let ended = state.withLock { state in
+        let waiters = state.withLock { state in
             state.isClosed = true
             state.direct = nil
             state.large.removeAll()
             return takeAllWaiting(&state)
         }
-        end(ended)
+        end(waiters)
     }
 
     /// The lock must be held.
-    func takeAllWaiting(_ state: inout State) -> (calls: [PendingCall], forRoom: Deque<PendingReservation>) {
+    func takeAllWaiting(_ state: inout State) -> (calls: [PendingCall], reservations: Deque<PendingReservation>) {
         defer { state.room.waiting.removeAll() }
         return (state.table.takeAll(), state.room.waiting)
     }
 
-    func end(_ waiting: (calls: [PendingCall], forRoom: Deque<PendingReservation>)) {
+    func end(_ waiting: (calls: [PendingCall], reservations: Deque<PendingReservation>)) {
         for call in waiting.calls { call.resume(returning: .failure(.closed)) }
-        for one in waiting.forRoom { one.completion(.unreachable) }
+        for reservation in waiting.reservations { reservation.completion(.unreachable) }
     }
 
     /// Fails requests that have timed out, and closes the connection if it is making no progress.
@@ -43,7 +43,7 @@ extension PeerConnection {
             let expiredReservations = state.room.removeExpired(nowNanoseconds: nowNanoseconds, leftBytesMax: limits.largeBytesMax)
             return (expired, expiredReservations, isStalled, sendLivenessProbe(&state, nowNanoseconds))
         }
-        for one in expiredReservations { one.completion(.overloaded) }
+        for reservation in expiredReservations { reservation.completion(.overloaded) }
         if !expiredReservations.isEmpty || !expired.isEmpty { admit() }
         for (_, waiter) in expired { waiter.resume(returning: .failure(.timedOut)) }
         if isStalled { giveUp() } else if !expired.isEmpty || shouldProbe { flush() }
@@ -53,9 +53,9 @@ extension PeerConnection {
     /// Probes a slow peer with a cheap `readClock` request, because gossip on any one connection is rare in a large cluster. Any frame
     /// shows that the peer is alive, so the response is ignored. One probe is enough, because TCP is reliable.
     private func sendLivenessProbe(_ state: inout State, _ nowNanoseconds: Int64) -> Bool {
-        let before = nowNanoseconds - limits.unresponsiveTimeout.nanosecondsSaturating * 2 / 5
+        let idleCutoff = nowNanoseconds - limits.unresponsiveTimeout.nanosecondsSaturating * 2 / 5
         guard state.table.count > 0, state.lastProbeNanoseconds <= state.lastReceivedNanoseconds,
-            state.lastReceivedNanoseconds < before
+            state.lastReceivedNanoseconds < idleCutoff
                 || state.table.needsProbe(lastReceived: state.lastReceivedNanoseconds, now: nowNanoseconds)
         else { return false }
         state.lastProbeNanoseconds = nowNanoseconds

@@ -135,16 +135,16 @@ package final class PeerConnection: Sendable {
         let registered = Atomic<UInt64>(0)
         return await withTaskCancellationHandler {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<CallResult, Never>) in
-                let sent = large == nil ? nowNanoseconds : ClusterClock.monotonicNanoseconds
-                let (refusal, schedules) = register(
-                    .task(continuation), sent, deadlineNanoseconds, large, mustSend: mustSend,
-                    failsFastIfUnresponsive: failsFastIfUnresponsive, silenceLimit: silenceLimit.map { SilenceLimit($0, from: sent) }
+                let sentAt = large == nil ? nowNanoseconds : ClusterClock.monotonicNanoseconds
+                let (refusal, needsFlush) = register(
+                    .task(continuation), sentAt, deadlineNanoseconds, large, mustSend: mustSend,
+                    failsFastIfUnresponsive: failsFastIfUnresponsive, silenceLimit: silenceLimit.map { SilenceLimit($0, from: sentAt) }
                 ) { id, frames in
                     registered.store(id, ordering: .relaxed)
                     encode(id, &frames)
                 }
                 if let large { releaseReservation(room: large.readableBytes) }
-                if schedules { scheduleFlush() }
+                if needsFlush { scheduleFlush() }
                 if let refusal { continuation.resume(returning: .failure(refusal)) } else if Task.isCancelled { giveUp(registered) }
             }
         } onCancel: {
@@ -161,10 +161,10 @@ package final class PeerConnection: Sendable {
         nowNanoseconds: Int64, deadlineNanoseconds: Int64, failsFastIfUnresponsive: Bool = false, ignoresRequestLimit: Bool = false,
         completion: @escaping @Sendable (CallResult) -> Void, _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
-        let (refusal, schedules) = register(
+        let (refusal, needsFlush) = register(
             .callback(completion), nowNanoseconds, deadlineNanoseconds, nil, failsFastIfUnresponsive: failsFastIfUnresponsive,
             ignoresRequestLimit: ignoresRequestLimit, encode)
-        if schedules { scheduleFlush() }
+        if needsFlush { scheduleFlush() }
         if let refusal { completion(.failure(refusal)) }
     }
 
@@ -179,10 +179,10 @@ package final class PeerConnection: Sendable {
             if failsFastIfUnresponsive, state.isUnresponsive { return (.timedOut, false) }
             if let silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds { return (.timedOut, false) }
             // Backdate the request, so that it fails as soon as the peer becomes unresponsive.
-            let sent = failsFastIfUnresponsive ? .min : nowNanoseconds
+            let sentAt = failsFastIfUnresponsive ? .min : nowNanoseconds
             guard hasRoom(state),
                 let id = state.table.insert(
-                    call, sentNanoseconds: sent, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit,
+                    call, sentNanoseconds: sentAt, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit,
                     ignoresLimit: ignoresRequestLimit)
             else { return (.overloaded, false) }
             encode(id, &state.frames)
@@ -195,7 +195,7 @@ package final class PeerConnection: Sendable {
     /// full, there is no memory for the large value, or the connection is closing.
     @discardableResult
     package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
-        let (sent, schedules): (Bool, Bool) = state.withLock { state in
+        let (isQueued, needsFlush): (Bool, Bool) = state.withLock { state in
             // The peer reads nothing after a goodbye.
             guard !state.isClosed, !state.ending.hasSentGoodbye, hasRoom(state) else { return (false, false) }
             // Chunks need their own ID, even though no response is expected.
@@ -210,19 +210,19 @@ package final class PeerConnection: Sendable {
             encode(id, &state.frames)
             return (true, beginFlush(&state))
         }
-        if schedules { scheduleFlush() }
-        return sent
+        if needsFlush { scheduleFlush() }
+        return isQueued
     }
 
     /// Sends gossip ahead of requests and values.
     /// - Returns: The number of messages that were dropped.
     @discardableResult
     package func post(_ gossip: GossipMessage) -> Int {
-        let (dropped, schedules): (Int, Bool) = state.withLock { state in
+        let (dropped, needsFlush): (Int, Bool) = state.withLock { state in
             guard !state.isClosed, hasRoom(state) || state.stalledSince != nil else { return (1, false) }
             return (state.gossip.append(gossip, isStalled: state.stalledSince != nil), beginFlush(&state))
         }
-        if schedules { scheduleFlush() }
+        if needsFlush { scheduleFlush() }
         return dropped
     }
 
@@ -231,7 +231,7 @@ package final class PeerConnection: Sendable {
     /// closed.
     /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``reserve(for:request:isRetainedByQueue:_:)``.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
-        let (overflows, schedules): (Bool, Bool) = state.withLock { state in
+        let (overflows, needsFlush): (Bool, Bool) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
             if hasRoom(state) {
                 state.frames.append(response)
@@ -248,7 +248,7 @@ package final class PeerConnection: Sendable {
         }
         // Close asynchronously, because the caller may hold a store lock and closing runs the completions of all pending requests.
         if overflows { channel.eventLoop.execute { self.giveUp() } }
-        if schedules { scheduleFlush() }
+        if needsFlush { scheduleFlush() }
     }
 
     /// Closes the connection because the peer is not reading. The membership protocol treats this as a timeout, not as a crash.
@@ -323,14 +323,14 @@ package final class PeerConnection: Sendable {
 
     /// Cancels a request whose task was cancelled. If the request is not registered yet, `call` cancels it after registering it.
     private func giveUp(_ registered: borrowing Atomic<UInt64>) {
-        let (waiter, schedules, freesBudget) = state.withLock { state in
+        let (waiter, needsFlush, freesBudget) = state.withLock { state in
             let id = registered.load(ordering: .relaxed)
             guard let waiter = state.table.take(id) else { return (PendingCall?.none, false, false) }
             state.frames.append(cancel: id)
             return (waiter, beginFlush(&state), stopSending(id, isResponse: false, &state))
         }
         if freesBudget { admit() }
-        if schedules { scheduleFlush() }
+        if needsFlush { scheduleFlush() }
         waiter?.resume(returning: .failure(.cancelled))
     }
 

@@ -122,11 +122,11 @@ extension HandshakeResult {
     /// Returns the connection's sealer and opener, or `nil` without a secret. Call this only once, or frame numbers would be reused.
     package func frameCipher(isDialer: Bool) -> (sealer: FrameSealer, opener: FrameOpener)? {
         guard let frameKeys else { return nil }
-        let out = isDialer ? frameKeys.dialerToListener : frameKeys.listenerToDialer
-        let back = isDialer ? frameKeys.listenerToDialer : frameKeys.dialerToListener
+        let outbound = isDialer ? frameKeys.dialerToListener : frameKeys.listenerToDialer
+        let inbound = isDialer ? frameKeys.listenerToDialer : frameKeys.dialerToListener
         return (
-            FrameSealer(FrameEpoch(secret: out, cluster: frameKeys.cluster, encrypts: true), number: firstFrame),
-            FrameOpener(FrameEpoch(secret: back, cluster: frameKeys.cluster, encrypts: false), number: firstFrame)
+            FrameSealer(FrameEpoch(secret: outbound, cluster: frameKeys.cluster, encrypts: true), number: firstFrame),
+            FrameOpener(FrameEpoch(secret: inbound, cluster: frameKeys.cluster, encrypts: false), number: firstFrame)
         )
     }
 }

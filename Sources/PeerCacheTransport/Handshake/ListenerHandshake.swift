@@ -61,8 +61,8 @@ package struct ListenerHandshake: Sendable {
         defer { state = .ended }
         guard case .waitingForFinish(let schedule, let mac, let result) = state else { throw .outOfOrder }
         guard bytes.count == HandshakeSize.finish else { throw .malformed }
-        let isProved = schedule.map { $0.isDialerMAC(bytes, after: mac) } ?? bytes.isZero
-        guard isProved else { throw .wrongProof }
+        let isAuthentic = schedule.map { $0.isDialerMAC(bytes, after: mac) } ?? bytes.isZero
+        guard isAuthentic else { throw .wrongProof }
         return result
     }
 
@@ -91,20 +91,20 @@ package struct ListenerHandshake: Sendable {
 
     private mutating func answer(_ screened: Screened) throws(HandshakeError) -> [UInt8] {
         let hello = screened.hello
-        let own = entropy(!configuration.isInsecure)
+        let localEntropy = entropy(!configuration.isInsecure)
         var answer = AnswerMessage(
-            version: screened.version, cipher: screened.cipher, keyID: screened.candidate.keyID, nonce: own.nonce, publicKey: own.publicKey,
-            id: configuration.me)
+            version: screened.version, cipher: screened.cipher, keyID: screened.candidate.keyID, nonce: localEntropy.nonce,
+            publicKey: localEntropy.publicKey, id: configuration.me)
         var schedule: HandshakeSchedule?
         if configuration.isInsecure {
             guard hello.publicKey.isZero else { throw .malformed }
         } else {
-            guard let privateKey = own.privateKey else { throw .malformed }
-            let proved = try HandshakeSchedule(
+            guard let privateKey = localEntropy.privateKey else { throw .malformed }
+            let keySchedule = try HandshakeSchedule(
                 secret: screened.candidate.secret, cluster: configuration.cluster, hello: hello, answer: answer, privateKey: privateKey,
                 publicKey: hello.publicKey)
-            answer.mac = proved.listenerMAC()[...]
-            schedule = proved
+            answer.mac = keySchedule.listenerMAC()[...]
+            schedule = keySchedule
         }
         let result = HandshakeResult(
             peer: hello.id, role: screened.role, version: screened.version, frameKeys: schedule?.frameKeys(),

@@ -56,11 +56,11 @@ package enum AddressResolver {
     package static func addresses(
         of hosts: [PeerAddress], until deadline: ContinuousClock.Instant = .now + lookupTimeout, lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
-        let answers = await runConcurrently(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { try lookUp($0.host, $0.port) }
+        let results = await runConcurrently(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { try lookUp($0.host, $0.port) }
         var addresses: [PeerAddress] = [], known: Set<PeerAddress> = []
-        for case .success(let found)? in answers { addresses += found.filter { known.insert($0).inserted } }
-        let errors = zip(hosts, answers).compactMap { host, answer -> AddressResolutionError? in
-            switch answer {
+        for case .success(let found)? in results { addresses += found.filter { known.insert($0).inserted } }
+        let errors = zip(hosts, results).compactMap { host, result -> AddressResolutionError? in
+            switch result {
             case .success: nil
             case .failure(let error as AddressResolutionError): error
             case .failure(let error): AddressResolutionError(host: host.host, reason: "\(error)", isNameUnknown: false)
@@ -79,8 +79,8 @@ package enum AddressResolver {
         of name: String, serverPort: UInt16 = 0, within limit: Duration = lookupTimeout, lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
         let deadline = ContinuousClock.now + limit
-        let answers = await runConcurrently([name], until: deadline) { try records(of: $0, serverPort) }
-        guard let targets = try answers.first??.get() else { throw AddressResolutionError.noAnswer(name) }
+        let results = await runConcurrently([name], until: deadline) { try records(of: $0, serverPort) }
+        guard let targets = try results.first??.get() else { throw AddressResolutionError.noAnswer(name) }
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
@@ -89,11 +89,11 @@ package enum AddressResolver {
         _ inputs: [Input], until deadline: ContinuousClock.Instant, known: (Input) -> Output? = { _ in nil },
         _ work: @escaping @Sendable (Input) throws -> Output
     ) async -> [Result<Output, any Error>?] {
-        var answers = inputs.map { input in known(input).map { Result<Output, any Error>.success($0) } }
-        var missing = answers.count { $0 == nil }
-        if missing == 0 { return answers }
+        var results = inputs.map { input in known(input).map { Result<Output, any Error>.success($0) } }
+        var missing = results.count { $0 == nil }
+        if missing == 0 { return results }
         let (stream, continuation) = AsyncStream.makeStream(of: (Int, Result<Output, any Error>).self)
-        for (index, input) in inputs.enumerated() where answers[index] == nil {
+        for (index, input) in inputs.enumerated() where results[index] == nil {
             threads.submit { _ in
                 // Skip the work after the deadline, because the caller is no longer waiting.
                 if ContinuousClock.now < deadline { continuation.yield((index, Result { try work(input) })) }
@@ -104,12 +104,12 @@ package enum AddressResolver {
             continuation.finish()
         }
         defer { timer.cancel() }
-        for await (index, answer) in stream {
-            answers[index] = answer
+        for await (index, result) in stream {
+            results[index] = result
             missing -= 1
             if missing == 0 { break }
         }
-        return answers
+        return results
     }
 
     private static func records(of name: String, _ serverPort: UInt16) throws -> [PeerAddress] {

@@ -135,8 +135,8 @@ private struct Contents: Equatable {
 
     /// Whether the basic constraints extension (2.5.29.19) marks the certificate as a CA.
     private static func isAuthority(_ certificate: [UInt8]) -> Bool {
-        guard let name = certificate.firstRange(of: [0x06, 0x03, 0x55, 0x1d, 0x13]) else { return false }
-        var rest = certificate[name.upperBound...]
+        guard let oid = certificate.firstRange(of: [0x06, 0x03, 0x55, 0x1d, 0x13]) else { return false }
+        var rest = certificate[oid.upperBound...]
         let derTrue: [UInt8] = [0x01, 0x01, 0xff]
         if rest.starts(with: derTrue) { rest = rest.dropFirst(derTrue.count) }  // Skip the extension's `critical` flag.
         // The CA flag is inside a SEQUENCE inside an OCTET STRING, each of which has a two-byte header.
@@ -151,10 +151,10 @@ private struct Contents: Equatable {
         }
         let chain = try parse("certificate", files.certificate) { try NIOSSLCertificate.fromPEMBytes(self.certificate) }
         let anchors = try parse("root certificates", files.roots) { try NIOSSLCertificate.fromPEMBytes(self.roots).map(Self.anchor) }
-        let signer = try parse("private key without a password", files.key) { try NIOSSLPrivateKey(bytes: self.key, format: .pem) }
+        let privateKey = try parse("private key without a password", files.key) { try NIOSSLPrivateKey(bytes: self.key, format: .pem) }
         // Dialers and listeners share this configuration, and differ only in their handlers.
         var configuration = TLSConfiguration.makeServerConfigurationWithMTLS(
-            certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(signer), trustRoots: .certificates(anchors))
+            certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(privateKey), trustRoots: .certificates(anchors))
         configuration.minimumTLSVersion = .tlsv13
         // The protocol has its own goodbye, so do not wait for a TLS close notification, which an unresponsive peer never sends.
         configuration.shutdownTimeout = .zero
