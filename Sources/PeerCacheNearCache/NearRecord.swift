@@ -34,13 +34,13 @@ struct NearRecord {
         words[2] = UInt64(epoch) << 48 | min(expires, Self.expiresMax)
         words[3] = stamp.clock
         words[4] = UInt64(stamp.origin) | UInt64(UInt32(clamping: cost)) << 32
-        var name = PackedKey(cache: cache, key: bytes)
+        var packedKey = PackedKey(cache: cache, key: bytes)
         if bytes.count > Self.inlineKeyBytesMax, let key = bytes.baseAddress {
             let copy = UnsafeMutableRawPointer.allocate(byteCount: bytes.count, alignment: 8)
             copy.copyMemory(from: key, byteCount: bytes.count)
-            name.words.1 = UInt64(UInt(bitPattern: copy))
+            packedKey.words.1 = UInt64(UInt(bitPattern: copy))
         }
-        (words[5], words[6], words[7]) = name.words
+        (words[5], words[6], words[7]) = packedKey.words
     }
 
     /// Copies a record from a table. The caller must hold the shard's lock.
@@ -108,9 +108,10 @@ struct NearRecord {
         func isEqual(_ tail: (UInt64, UInt64, UInt64)) -> Bool {
             guard tail.0 == words.0 else { return false }
             if key.count <= NearRecord.inlineKeyBytesMax { return tail.1 == words.1 && tail.2 == words.2 }
-            guard key.count <= NearRecord.keyBytesMax, let other = key.baseAddress, let own = UnsafeRawPointer(bitPattern: UInt(tail.1))
+            guard key.count <= NearRecord.keyBytesMax, let other = key.baseAddress,
+                let storedKey = UnsafeRawPointer(bitPattern: UInt(tail.1))
             else { return false }
-            return memcmp(own, other, key.count) == 0
+            return memcmp(storedKey, other, key.count) == 0
         }
     }
 }

@@ -147,7 +147,7 @@ struct NearShard {
     /// often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
     func evict(forUse frequency: UInt8, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Eviction {
         guard count > 0 else { return .empty }
-        var chances = 0, hotterVictims = 0
+        var chances = 0, skippedVictims = 0
         while true {
             if state.pointee.hand >= count { state.pointee.hand = 0 }
             let position = state.pointee.hand, record = record(position)
@@ -160,8 +160,8 @@ struct NearShard {
                     continue
                 }
                 if state.pointee.sketch.estimate(record.hash) > frequency {
-                    hotterVictims += 1
-                    if hotterVictims >= Self.hotterVictimsMax { return .notAdmitted }
+                    skippedVictims += 1
+                    if skippedVictims >= Self.hotterVictimsMax { return .notAdmitted }
                     continue
                 }
             }

@@ -75,8 +75,8 @@ extension NearStore {
             remove(position, from: shard, out: &out)
         }
         guard expires > nowMilliseconds, key.bytes.count <= NearRecord.keyBytesMax, isAllowed(charge) else { return .done(.notStored) }
-        let use = isFirst ? shard.use(hash: key.hash) : shard.estimate(hash: key.hash)
-        let frequency = isWrite ? .max : use
+        let recentUses = isFirst ? shard.use(hash: key.hash) : shard.estimate(hash: key.hash)
+        let frequency = isWrite ? .max : recentUses
         for _ in 0..<Self.evictionsPerLock {
             if reserve(charge) {
                 let record = NearRecord(

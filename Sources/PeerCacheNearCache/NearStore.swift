@@ -115,7 +115,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         let shard = shard(of: hash)
         for _ in 0..<3 {
             switch shard.lookUp(hash: hash, cache: cache, key: key) {
-            case .found(_, let object, let lifetime, let clock, let mark):
+            case .found(_, let object, let lifetime, let clock, let referenceBit):
                 let expires = lifetime & NearRecord.expiresMax
                 guard expires > nowMilliseconds, clock > clearWatermark(cache), lifetime &>> 48 == epoch(of: hash, in: cache),
                     let object = UnsafeRawPointer(bitPattern: UInt(object))
@@ -124,7 +124,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
                     return nil
                 }
                 // Load first, because a store on every hit would invalidate the cache line for all other readers.
-                if mark.pointee.load(ordering: .relaxed) == 0 { mark.pointee.store(1, ordering: .relaxed) }
+                if referenceBit.pointee.load(ordering: .relaxed) == 0 { referenceBit.pointee.store(1, ordering: .relaxed) }
                 return Hit(object: object, expires: expires, clock: clock, line: line)
             case .missing:
                 readers.leave(line)

@@ -76,7 +76,7 @@ struct NearTable {
     @inline(__always)
     func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUnchanged: () -> Bool) -> LookupResult {
         let tag = hash & 0xFFFF_FFFF, mask = mask, slots = slots
-        let name = NearRecord.PackedKey(cache: cache, key: key)
+        let packedKey = NearRecord.PackedKey(cache: cache, key: key)
         var at = Int(truncatingIfNeeded: tag) & mask
         for _ in 0..<Self.probesMax {
             let slot = slots[at].load(ordering: .relaxed)
@@ -91,7 +91,7 @@ struct NearTable {
                     let tail = (words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed))
                     // Validate the read before dereferencing the key's address.
                     guard isUnchanged() else { return .interrupted }
-                    if name.isEqual(tail) {
+                    if packedKey.isEqual(tail) {
                         return .found(position: position, object: object, lifetime: lifetime, clock: clock, mark: referenceBits + position)
                     }
                 }
@@ -130,13 +130,13 @@ struct NearTable {
         return false
     }
 
-    /// Points a record's index slot from `position` to the new position `other`, or empties the slot if `other` is `nil`.
-    func redirect(_ tag: UInt32, from position: Int, to other: Int?) {
+    /// Points a record's index slot from `position` to the new position `newPosition`, or empties the slot if `newPosition` is `nil`.
+    func redirect(_ tag: UInt32, from position: Int, to newPosition: Int?) {
         let wanted = Self.slot(tag, position)
         var at = Int(tag) & mask
         for _ in 0..<Self.probesMax {
             if slots[at].load(ordering: .relaxed) == wanted {
-                if let other { slots[at].store(Self.slot(tag, other), ordering: .relaxed) } else { vacate(at) }
+                if let newPosition { slots[at].store(Self.slot(tag, newPosition), ordering: .relaxed) } else { vacate(at) }
                 return
             }
             at = (at + 1) & mask

@@ -29,9 +29,9 @@ extension UnsafeMutablePointer<PageRecord> {
 
     @inline(__always)
     func unlink(_ page: UInt32, from head: inout UInt32) {
-        let (next, back) = (self[Int(page)].next, self[Int(page)].previous)
-        if next != 0 { self[Int(next)].previous = back }
-        if back != 0 { self[Int(back)].next = next } else { head = next }
+        let (next, previous) = (self[Int(page)].next, self[Int(page)].previous)
+        if next != 0 { self[Int(next)].previous = previous }
+        if previous != 0 { self[Int(previous)].next = next } else { head = next }
     }
 }
 

@@ -25,9 +25,9 @@ package struct BucketSummary: Hashable, Sendable {
         let highest = max(watermark, other.watermark)
         if highest == .zero, local.older != others.older { return true }
         let first = highest == .zero ? 0 : UInt64(BucketDigest.unit(highest)) + 1
-        for back in 0..<UInt32(BucketDigest.units) where newest >= back && UInt64(newest - back) >= first {
-            let cell = Int((newest - back) % UInt32(BucketDigest.units))
-            if local.cells[cell] != others.cells[cell] { return true }
+        for age in 0..<UInt32(BucketDigest.units) where newest >= age && UInt64(newest - age) >= first {
+            let position = Int((newest - age) % UInt32(BucketDigest.units))
+            if local.cells[position] != others.cells[position] { return true }
         }
         return false
     }

@@ -38,8 +38,8 @@ extension ByteStore {
     /// the limit, and drops the entries of cleared caches.
     package func sweep(now: Tick, bytesMax: Int) -> Bool {
         sweepState.withLock { state in
-            var left = bytesMax
-            return resizePolicyTables(&left) || shrink(&state, &left) || collect(&state, &left) || clear(&state, &left)
+            var bytesLeft = bytesMax
+            return resizePolicyTables(&bytesLeft) || shrink(&state, &bytesLeft) || collect(&state, &bytesLeft) || clear(&state, &bytesLeft)
         }
     }
 
@@ -72,38 +72,38 @@ extension ByteStore {
     // MARK: Sweep phases, each of which returns whether it has work left
 
     /// Returns pages to the system until the store is within its limit. It starts with free pages, and then evicts round-robin.
-    private func shrink(_ state: inout SweepState, _ left: inout Int) -> Bool {
+    private func shrink(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.isExceeded, idle < shardCount {
             if shared.arena.pointee.trim(shared.budget.pointee) > 0 { continue }
-            if left <= 0 { return true }
+            if bytesLeft <= 0 { return true }
             let slice = cells[state.hand & (shardCount - 1)].withLock { $0.freePages(1, dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 && slice.pages == 0 ? idle + 1 : 0
-            left -= slice.bytes
+            bytesLeft -= slice.bytes
             state.hand &+= 1
         }
         return false
     }
 
-    private func collect(_ state: inout SweepState, _ left: inout Int) -> Bool {
+    private func collect(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.hasTooManyTombstones, idle < shardCount {
-            if left <= 0 { return true }
+            if bytesLeft <= 0 { return true }
             let slice = cells[state.hand & (shardCount - 1)].withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 ? idle + 1 : 0
-            left -= slice.bytes
+            bytesLeft -= slice.bytes
             state.hand &+= 1
         }
         return false
     }
 
     /// Shrinks oversized frequency sketches, and grows sketches whose earlier allocation failed, evicting values if necessary.
-    private func resizePolicyTables(_ left: inout Int) -> Bool {
+    private func resizePolicyTables(_ bytesLeft: inout Int) -> Bool {
         for number in 0..<shardCount {
             let memory = BudgetedMemory(shared)
             while let isGranted = cells[number].withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
-                if left <= 0 { return true }
-                left -= Arena.pageBytes
+                if bytesLeft <= 0 { return true }
+                bytesLeft -= Arena.pageBytes
                 if isGranted { continue }
                 if shared.budget.pointee.isExceeded { break }  // Sketches will shrink as values are evicted.
                 guard freePages(1, from: number, except: nil) > 0 else { return false }
@@ -116,26 +116,26 @@ extension ByteStore {
 
     /// Drops cleared entries in one pass over all shards after the latest clear. One pass is enough, because every write checks the cache's
     /// watermark under its shard's lock, so no cleared entry can be inserted later.
-    private func clear(_ state: inout SweepState, _ left: inout Int) -> Bool {
-        let raised = clearCount.load(ordering: .acquiring)
-        if state.clearCountAtPassStart != raised {  // Restart, because the current pass may have skipped entries that are now cleared.
-            state.clearCountAtPassStart = raised
+    private func clear(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
+        let currentClearCount = clearCount.load(ordering: .acquiring)
+        if state.clearCountAtPassStart != currentClearCount {  // Restart, because this pass may have skipped newly cleared entries.
+            state.clearCountAtPassStart = currentClearCount
             state.clearingShard = 0
             state.startsShard = true
         }
-        while state.clearCountSwept != raised {
-            if left <= 0 { return true }
+        while state.clearCountSwept != currentClearCount {
+            if bytesLeft <= 0 { return true }
             let starts = state.startsShard
-            let bytesMax = left
+            let bytesMax = bytesLeft
             let slice = cells[state.clearingShard].withLock { shard in
                 if starts { shard.startClearing() }
                 return shard.dropCleared(scanMax: Self.scansPerLock, bytesMax: bytesMax)
             }
-            left -= slice.bytes + (slice.examined - slice.dropped) * EntryRef.bytes
+            bytesLeft -= slice.bytes + (slice.examined - slice.dropped) * EntryRef.bytes
             state.startsShard = slice.isComplete
             guard slice.isComplete else { continue }
             state.clearingShard += 1
-            if state.clearingShard == shardCount { state.clearCountSwept = raised }
+            if state.clearingShard == shardCount { state.clearCountSwept = currentClearCount }
         }
         return false
     }

@@ -12,7 +12,7 @@ extension ByteStore {
     /// - Throws: If 64 caches already have a quota, or if there is no room. The store is then unchanged.
     /// - Complexity: O(entries) under each shard's lock if a quota is added or removed, and otherwise O(evicted entries).
     package func setQuota(_ cache: CacheIndex, _ bytes: Int?) throws(StoreError) {
-        guard let cell = shared.caches.pointee.cell(cache.value) else { return }
+        guard let cacheState = shared.caches.pointee.cell(cache.value) else { return }
         try quotas.withLock { (quotas) throws(StoreError) in
             let charge = shardCount * EvictionOrder.setCharge
             let hasQuota = quotas.contains(cache.value)
@@ -24,7 +24,7 @@ extension ByteStore {
             if (bytes != nil) != hasQuota {
                 for number in 0..<shardCount { cells[number].withLock { $0.setHasQuota(bytes != nil, cache.value) } }
             }
-            cell.pointee.quota.store(bytes.map { max(Self.quotaMin, $0) } ?? 0, ordering: .relaxed)
+            cacheState.pointee.quota.store(bytes.map { max(Self.quotaMin, $0) } ?? 0, ordering: .relaxed)
             if bytes == nil, hasQuota {
                 quotas.removeAll { $0 == cache.value }
                 shared.budget.pointee.release(charge)
@@ -36,14 +36,14 @@ extension ByteStore {
 
     /// Evicts a cache's excess over its quota. Each shard contributes in proportion to its share of the cache.
     private func evictEvenly(_ cache: UInt16) {
-        let all = shared.caches.pointee.valueBytes(cache)
-        guard let excess = excess(cache), all > 0 else { return }
+        let totalBytes = shared.caches.pointee.valueBytes(cache)
+        guard let excess = excess(cache), totalBytes > 0 else { return }
         for number in 0..<shardCount {
-            let own = shared.caches.pointee.counts(cache, shard: number)?.pointee.currentValueBytes ?? 0
-            var share = Int(Double(excess) * (Double(own) / Double(all)))
-            while share > 0 {
-                let freed = cells[number].withLock { $0.evict(cache, bytes: share) }
-                share = freed == 0 ? 0 : share - freed
+            let shardBytes = shared.caches.pointee.counts(cache, shard: number)?.pointee.currentValueBytes ?? 0
+            var bytesToFree = Int(Double(excess) * (Double(shardBytes) / Double(totalBytes)))
+            while bytesToFree > 0 {
+                let freed = cells[number].withLock { $0.evict(cache, bytes: bytesToFree) }
+                bytesToFree = freed == 0 ? 0 : bytesToFree - freed
             }
         }
     }

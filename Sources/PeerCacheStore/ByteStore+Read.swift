@@ -157,7 +157,7 @@ extension ByteStore {
     private func readOptimistically(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ buffer: UnsafeMutableRawPointer)
         -> OptimisticRead
     {
-        let cell = shard(of: id)
+        let lockedShard = shard(of: id)
         let seqLock = reader.seqLock(Slot(hash: id.hash).index &>> shardShift)
         if shared.sample.pointee.isSampled(id.hash) { shared.sample.pointee.read(id.hash, now: now) }
         for _ in 0..<Self.attempts {
@@ -172,7 +172,7 @@ extension ByteStore {
             }
             if seqLock.era.shouldRecordHit(found.tail) {
                 // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
-                _ = cell.pointee.withLockIfAvailable { shard in
+                _ = lockedShard.pointee.withLockIfAvailable { shard in
                     if seqLock.beginRead() == number { shard.order.hit(found.handle, shard.entries) }
                 }
             }
@@ -275,8 +275,8 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
         guard Arena.contains(Int(handle) &* 16, EntryRef.bytes, end) else { return OptimisticRead(outcome: .miss) }
         let address = base + Int(handle) &* 16
         let head = RelaxedAtomics.load(address)
-        let ends = RelaxedAtomics.load(address + 24)
-        let tail = UInt32(truncatingIfNeeded: ends &>> 32)
+        let lastWord = RelaxedAtomics.load(address + 24)
+        let tail = UInt32(truncatingIfNeeded: lastWord &>> 32)
         guard UInt32(truncatingIfNeeded: head) == hash, UInt16(truncatingIfNeeded: tail) == cache else {
             return OptimisticRead(outcome: .miss)
         }
@@ -299,7 +299,7 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
         }
         return OptimisticRead(
             outcome: .hit, handle: handle, valueBytes: valueBytes, expiry: UInt32(truncatingIfNeeded: lengths &>> 32),
-            clock: RelaxedAtomics.load(address + 16), origin: UInt32(truncatingIfNeeded: ends), tail: tail)
+            clock: RelaxedAtomics.load(address + 16), origin: UInt32(truncatingIfNeeded: lastWord), tail: tail)
     }
 }
 

@@ -20,11 +20,11 @@ extension ByteStore {
     /// - Parameter memory: The current statistics of this store.
     package func missRatioEstimate(_ memory: StoreStatistics) -> MissRatioEstimate {
         // Overhead such as partly filled pages and sketches scales with the limit. The fixed tables do not, so they are subtracted.
-        let rest = Double(max(0, memory.counted - memory.charged - fixedBytes)) / Double(max(1, memory.limit))
+        let overheadFraction = Double(max(0, memory.counted - memory.charged - fixedBytes)) / Double(max(1, memory.limit))
         // Caches with a quota are not sampled, and their size does not depend on the limit.
-        let bounded = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }
+        let quotaBytes = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }
         func room(_ limit: Int, shards: Int) -> Int {
-            max(0, limit - Int(rest * Double(limit)) - bounded - FixedLayout(limit: limit, shards: shards).bytes)
+            max(0, limit - Int(overheadFraction * Double(limit)) - quotaBytes - FixedLayout(limit: limit, shards: shards).bytes)
         }
         return shared.sample.pointee.estimate(
             ModelCapacities(

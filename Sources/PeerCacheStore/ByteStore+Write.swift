@@ -42,9 +42,9 @@ extension ByteStore {
         }
     }
 
-    private func withTombstone<R>(_ version: UInt64?, _ keep: Tick, _ body: (WriteRequest.Content) -> R) -> R {
-        guard let version else { return body(.tombstone(UnsafeRawBufferPointer(start: nil, count: 0), keep: keep)) }
-        return withUnsafeBytes(of: version.bigEndian) { body(.tombstone($0, keep: keep)) }
+    private func withTombstone<R>(_ version: UInt64?, _ keepUntil: Tick, _ body: (WriteRequest.Content) -> R) -> R {
+        guard let version else { return body(.tombstone(UnsafeRawBufferPointer(start: nil, count: 0), keep: keepUntil)) }
+        return withUnsafeBytes(of: version.bigEndian) { body(.tombstone($0, keep: keepUntil)) }
     }
 
     /// Applies a value that already has a stamp, such as a loaded value, a replicated write or a transferred entry. The caller must have
@@ -83,40 +83,40 @@ extension ByteStore {
 
     /// Writes with `stamp`, or with the stamp that `mint` returns if `stamp` is `nil`.
     func write(_ request: WriteRequest, stamp: Stamp? = nil, mint: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
-        guard let cell = shared.caches.pointee.cell(request.id.cache.value) else { return (.notReplica, .zero) }
-        let own = shard(of: request.id)
+        guard let cacheState = shared.caches.pointee.cell(request.id.cache.value) else { return (.notReplica, .zero) }
+        let ownShard = shard(of: request.id)
         var request = request
-        request.staleWindow = cell.pointee.staleWindow.load(ordering: .relaxed)
+        request.staleWindow = cacheState.pointee.staleWindow.load(ordering: .relaxed)
         var pending = PendingWrite()
         var rounds = 0
         while true {
             let (mayWait, mayChooseDonor) = (rounds < Self.roundsMax, rounds < Self.donorRoundsMax)
-            let step = own.pointee.withLock {
+            let step = ownShard.pointee.withLock {
                 $0.write(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, mint: mint)
             }
             rounds += 1
             switch step {
             case .done(let result, let stamp):
-                if cell.pointee.quota.load(ordering: .relaxed) > 0, result == .stored, !request.isTombstone {
+                if cacheState.pointee.quota.load(ordering: .relaxed) > 0, result == .stored, !request.isTombstone {
                     enforceQuota(request.id.cache.value, from: request.id.slot.index &>> shardShift &+ 1)
                 }
                 return (result, stamp)
             case .retry: break
             case .blocked(let donor):
                 // No lock is held here. If no other shard can free a page, the next attempt is the last one.
-                if freePages(1, from: donor, except: own) == 0, !mayChooseDonor { rounds = Self.roundsMax }
+                if freePages(1, from: donor, except: ownShard) == 0, !mayChooseDonor { rounds = Self.roundsMax }
             }
         }
     }
 
     /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free. Returns the number of pages freed.
-    func freePages(_ pages: Int, from donor: Int, except own: UnsafeMutablePointer<Lock<Shard>>?) -> Int {
+    func freePages(_ pages: Int, from donor: Int, except ownShard: UnsafeMutablePointer<Lock<Shard>>?) -> Int {
         var freed = 0
         for step in 0..<shardCount where freed < pages {
-            let cell = cells + (donor + step) % shardCount
-            if cell == own { continue }
+            let donorShard = cells + (donor + step) % shardCount
+            if donorShard == ownShard { continue }
             let needed = pages - freed
-            freed += cell.pointee.withLock { $0.freePages(needed, dropsMax: Shard.evictionsMax).pages }
+            freed += donorShard.pointee.withLock { $0.freePages(needed, dropsMax: Shard.evictionsMax).pages }
         }
         return freed
     }

@@ -57,13 +57,13 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
 
         let plan = FixedLayout(limit: limit, shards: count)
         let fixedCharge = plan.bytes + count * Self.cellCharge + Self.sharedCharge(count) + MissRatioEstimator.charge(limit: limit)
-        let reach = min(Arena.bytesMax, max(limitMax ?? limit.multipliedReportingOverflow(by: 4).partialValue, limit))
+        let arenaBytes = min(Arena.bytesMax, max(limitMax ?? limit.multipliedReportingOverflow(by: 4).partialValue, limit))
         guard let fixed = pages.reserve(plan.bytes) else { throw .noMemory(bytes: plan.bytes) }
         guard pages.commit(fixed.base, plan.bytes),
-            let arena = Arena(bytes: reach, extentBytes: limit < 64 << 20 ? 256 << 10 : 2 << 20, source: pages)
+            let arena = Arena(bytes: arenaBytes, extentBytes: limit < 64 << 20 ? 256 << 10 : 2 << 20, source: pages)
         else {
             pages.release(fixed)
-            throw .noMemory(bytes: reach)
+            throw .noMemory(bytes: arenaBytes)
         }
         self.pages = pages
         fixedMemory = fixed

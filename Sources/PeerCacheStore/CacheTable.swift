@@ -49,8 +49,8 @@ struct CacheCounts: ~Copyable {
     }
 }
 
-/// The registry of a store's caches, by index and by name. Cells are allocated in pages of 16 that never move, so reading a cell takes no
-/// lock. In each page the cells are followed by the usage counters, with separate cache lines for each shard.
+/// The registry of a store's caches, by index and by name. States are allocated in pages of 16 that never move, so reading one takes no
+/// lock. In each page the states are followed by the usage counters, with separate cache lines for each shard.
 struct CacheTable: ~Copyable {
     static let cachesMax = 4096
     static let nameBytesMax = 128
@@ -80,7 +80,7 @@ struct CacheTable: ~Copyable {
     }
 
     deinit {
-        for number in 0..<Self.pageCount { pages[number].load(ordering: .relaxed)?.deallocate() }  // The cells need no deinitialization.
+        for number in 0..<Self.pageCount { pages[number].load(ordering: .relaxed)?.deallocate() }  // The states need no deinitialization.
         pages.deinitialize(count: Self.pageCount)
         pages.deallocate()
     }
@@ -90,9 +90,9 @@ struct CacheTable: ~Copyable {
 
     private func makePage() -> UnsafeMutableRawPointer {
         let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: 64)
-        let cells = page.bindMemory(to: CacheCell.self, capacity: Self.perPage)
+        let states = page.bindMemory(to: CacheCell.self, capacity: Self.perPage)
         let counts = (page + Self.cellsBytes).bindMemory(to: CacheCounts.self, capacity: shards * Self.perPage)
-        for position in 0..<Self.perPage { (cells + position).initialize(to: CacheCell()) }
+        for position in 0..<Self.perPage { (states + position).initialize(to: CacheCell()) }
         for position in 0..<shards * Self.perPage { (counts + position).initialize(to: CacheCounts()) }
         return page
     }
@@ -105,7 +105,7 @@ struct CacheTable: ~Copyable {
         Int(cache) < Self.cachesMax ? pages[Int(cache) / Self.perPage].load(ordering: .acquiring) : nil
     }
 
-    /// Returns a cache's cell, or `nil` if the index is beyond the allocated pages. This takes one or two loads and no lock.
+    /// Returns a cache's state, or `nil` if the index is beyond the allocated pages. This takes one or two loads and no lock.
     @inline(__always)
     func cell(_ cache: UInt16) -> UnsafeMutablePointer<CacheCell>? {
         page(cache).map { $0.assumingMemoryBound(to: CacheCell.self) + Int(cache) % Self.perPage }
@@ -142,17 +142,17 @@ struct CacheTable: ~Copyable {
 
     /// Returns the index for a cache name. If the name is new, its memory is reserved from the budget before it is added.
     func register(_ name: String, _ budget: borrowing ByteBudget) -> Registration {
-        names.withLock { names in
-            if let known = names.indices[name] { return .index(known) }
-            let number = names.list.count
+        names.withLock { registry in
+            if let known = registry.indices[name] { return .index(known) }
+            let number = registry.list.count
             guard number < Self.cachesMax else { return .full }
             let needsPage = number % Self.perPage == 0
             let bytes = Self.nameCharge(name) + (needsPage ? pageCharge : 0)
             guard budget.reserve(bytes) else { return .needs(bytes: bytes) }
             if needsPage { pages[number / Self.perPage].store(makePage(), ordering: .releasing) }
-            names.list.append(name)
-            names.watermarkOrigins.append(0)
-            names.indices[name] = UInt16(number)
+            registry.list.append(name)
+            registry.watermarkOrigins.append(0)
+            registry.indices[name] = UInt16(number)
             return .index(UInt16(number))
         }
     }
@@ -161,9 +161,9 @@ struct CacheTable: ~Copyable {
 
     /// The bytes charged for the pages and names. Computing this takes O(caches).
     var charge: Int {
-        names.withLock { names in
-            let pages = (names.list.count + Self.perPage - 1) / Self.perPage
-            return names.list.reduce(pages * pageCharge) { $0 + Self.nameCharge($1) }
+        names.withLock { registry in
+            let pages = (registry.list.count + Self.perPage - 1) / Self.perPage
+            return registry.list.reduce(pages * pageCharge) { $0 + Self.nameCharge($1) }
         }
     }
 
@@ -174,21 +174,21 @@ struct CacheTable: ~Copyable {
 
     /// Raises a cache's watermark. Returns `false` if it was already as high, or if the cache is unknown.
     func raiseWatermark(_ cache: UInt16, to stamp: Stamp) -> Bool {
-        names.withLock { names in
-            guard Int(cache) < names.list.count, let cell = cell(cache) else { return false }
-            let clock = cell.pointee.watermarkClock.load(ordering: .relaxed)
-            guard stamp > Stamp(clock: clock, origin: names.watermarkOrigins[Int(cache)]) else { return false }
-            names.watermarkOrigins[Int(cache)] = stamp.origin
-            cell.pointee.watermarkClock.store(stamp.clock, ordering: .releasing)
+        names.withLock { registry in
+            guard Int(cache) < registry.list.count, let cacheState = cell(cache) else { return false }
+            let clock = cacheState.pointee.watermarkClock.load(ordering: .relaxed)
+            guard stamp > Stamp(clock: clock, origin: registry.watermarkOrigins[Int(cache)]) else { return false }
+            registry.watermarkOrigins[Int(cache)] = stamp.origin
+            cacheState.pointee.watermarkClock.store(stamp.clock, ordering: .releasing)
             return true
         }
     }
 
     /// Resets the watermarks of all caches. Call this only while no slot is stored.
     func resetWatermarks() {
-        names.withLock { names in
-            for cache in names.list.indices {
-                names.watermarkOrigins[cache] = 0
+        names.withLock { registry in
+            for cache in registry.list.indices {
+                registry.watermarkOrigins[cache] = 0
                 cell(UInt16(cache))?.pointee.watermarkClock.store(0, ordering: .releasing)
             }
         }
@@ -196,19 +196,19 @@ struct CacheTable: ~Copyable {
 
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was.
     func watermark(_ cache: UInt16) -> Stamp {
-        guard let cell = cell(cache) else { return .zero }
-        if cell.pointee.watermarkClock.load(ordering: .acquiring) == 0 { return .zero }  // No real stamp has a clock of zero.
-        return names.withLock { names in
-            guard Int(cache) < names.watermarkOrigins.count else { return .zero }
-            return Stamp(clock: cell.pointee.watermarkClock.load(ordering: .relaxed), origin: names.watermarkOrigins[Int(cache)])
+        guard let cacheState = cell(cache) else { return .zero }
+        if cacheState.pointee.watermarkClock.load(ordering: .acquiring) == 0 { return .zero }  // No real stamp has a clock of zero.
+        return names.withLock { registry in
+            guard Int(cache) < registry.watermarkOrigins.count else { return .zero }
+            return Stamp(clock: cacheState.pointee.watermarkClock.load(ordering: .relaxed), origin: registry.watermarkOrigins[Int(cache)])
         }
     }
 
     /// Returns whether a stamp is at or below its cache's watermark. This takes a single load unless the clocks are equal.
     @inline(__always)
     func isCleared(_ cache: UInt16, clock: UInt64, origin: UInt32) -> Bool {
-        guard let cell = cell(cache) else { return false }
-        let limit = cell.pointee.watermarkClock.load(ordering: .acquiring)
+        guard let cacheState = cell(cache) else { return false }
+        let limit = cacheState.pointee.watermarkClock.load(ordering: .acquiring)
         if clock > limit { return false }
         return clock < limit || Stamp(clock: clock, origin: origin) <= watermark(cache)
     }

@@ -49,21 +49,21 @@ struct MissRatioEstimator: ~Copyable {
     /// Records a read of a sampled key. The read is skipped if another thread is using the models, because reads must not block.
     @inline(never)
     func read(_ hash: UInt64, now: Tick) {
-        let share = threshold.load(ordering: .relaxed)
-        _ = models.withLockIfAvailable { $0.read(UInt32(truncatingIfNeeded: hash), share, now: now) }
+        let samplingThreshold = threshold.load(ordering: .relaxed)
+        _ = models.withLockIfAvailable { $0.read(UInt32(truncatingIfNeeded: hash), samplingThreshold, now: now) }
     }
 
     /// Records a write of a sampled key. `cost` is the entry's charge in bytes, and `explicit` is `false` for a value loaded on a miss.
     @inline(never)
     func recordWrite(_ hash: UInt64, cost: Int, expiry: Tick?, explicit: Bool) {
         _ = models.withLockIfAvailable { models in
-            var share = threshold.load(ordering: .relaxed)
-            while models.isFull, share > 1 {
-                share /= 2
-                threshold.store(share, ordering: .relaxed)
-                models.keep(below: share)
+            var samplingThreshold = threshold.load(ordering: .relaxed)
+            while models.isFull, samplingThreshold > 1 {
+                samplingThreshold /= 2
+                threshold.store(samplingThreshold, ordering: .relaxed)
+                models.keep(below: samplingThreshold)
             }
-            models.recordWrite(UInt32(truncatingIfNeeded: hash), share, cost: cost, expiry: expiry, explicit: explicit)
+            models.recordWrite(UInt32(truncatingIfNeeded: hash), samplingThreshold, cost: cost, expiry: expiry, explicit: explicit)
         }
     }
 
@@ -148,28 +148,28 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     // MARK: Events
 
-    /// - Parameter share: The sampling threshold, `f * UInt32.max`, where `f` is the fraction of all keys that is sampled.
-    mutating func read(_ hash: UInt32, _ share: UInt32, now: Tick) {
+    /// - Parameter samplingThreshold: `f * UInt32.max`, where `f` is the fraction of all keys that is sampled.
+    mutating func read(_ hash: UInt32, _ samplingThreshold: UInt32, now: Tick) {
         let handle = find(hash)
         guard handle != 0 else { return }
         let key = keys[Int(handle)]
         if key.expires, now.isAtOrAfter(Tick(key.expiry)) { return drop(handle) }
-        let weight = Double(UInt32.max) / Double(max(1, share))
+        let weight = Double(UInt32.max) / Double(max(1, samplingThreshold))
         let (half, same, double) = (isResident(handle, in: 0), isResident(handle, in: 1), isResident(handle, in: 2))
         // The estimates can also decrease, because a smaller model may contain a key that a larger model has evicted.
         if same != half { estimate.lostByHalf += same ? weight : -weight }
         if double != same { estimate.gainedByDouble += double ? weight : -weight }
         // Simulate a load in each model that misses the key.
-        if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, share, explicit: false) }
-        if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, share, explicit: false) }
-        if double { policies[2].hit(handle, era: 0, entries(2)) } else { insert(handle, into: 2, share, explicit: false) }
+        if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, samplingThreshold, explicit: false) }
+        if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, samplingThreshold, explicit: false) }
+        if double { policies[2].hit(handle, era: 0, entries(2)) } else { insert(handle, into: 2, samplingThreshold, explicit: false) }
     }
 
-    mutating func recordWrite(_ hash: UInt32, _ share: UInt32, cost: Int, expiry: Tick?, explicit: Bool) {
+    mutating func recordWrite(_ hash: UInt32, _ samplingThreshold: UInt32, cost: Int, expiry: Tick?, explicit: Bool) {
         var handle = find(hash)
         if handle == 0 {
-            guard let taken = take(hash) else { return }
-            handle = taken
+            guard let newHandle = take(hash) else { return }
+            handle = newHandle
         }
         let costBefore = Int(keys[Int(handle)].cost)
         keys[Int(handle)].cost = UInt32(clamping: cost)
@@ -177,7 +177,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         keys[Int(handle)].expires = expiry != nil
         for model in 0..<3 {
             if !isResident(handle, in: model) {
-                insert(handle, into: model, share, explicit: explicit)
+                insert(handle, into: model, samplingThreshold, explicit: explicit)
             } else if explicit || cost != costBefore {
                 policies[model].replaced(handle, costBefore: costBefore, explicit: explicit, era: 0, entries(model))
             }
@@ -190,17 +190,18 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     }
 
     /// Drops the keys that are no longer sampled after the threshold has been lowered.
-    mutating func keep(below share: UInt32) {
+    mutating func keep(below samplingThreshold: UInt32) {
         guard used > 0 else { return }
-        for handle in 1...UInt32(used) where keys[Int(handle)].hash >= share && (0..<3).contains(where: { isResident(handle, in: $0) }) {
+        for handle in 1...UInt32(used)
+        where keys[Int(handle)].hash >= samplingThreshold && (0..<3).contains(where: { isResident(handle, in: $0) }) {
             drop(handle)
         }
     }
 
     /// Inserts a key into a model, even if its entry exceeds the model's scaled-down capacity, because it does fit into the real store.
-    private mutating func insert(_ handle: UInt32, into model: Int, _ share: UInt32, explicit: Bool) {
+    private mutating func insert(_ handle: UInt32, into model: Int, _ samplingThreshold: UInt32, explicit: Bool) {
         let entries = entries(model), cost = entries.cost(handle)
-        let costMax = Int(Double(room[model]) * Double(share) / Double(UInt32.max))
+        let costMax = Int(Double(room[model]) * Double(samplingThreshold) / Double(UInt32.max))
         while policies[model].cost + cost > costMax {
             let victim = policies[model].victim(incoming: cost, era: 0, entries)
             if victim == 0 { break }

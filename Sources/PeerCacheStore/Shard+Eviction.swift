@@ -47,9 +47,9 @@ extension Shard {
         }
         // Compact if the pages are fragmented, or as a last resort if the shard has nothing left to evict.
         if shouldCompact || !hasVictim(sparing: found) {
-            let gained = compact()
+            let freedPage = compact()
             if found != 0 { found = find(request.id, request.key) }  // Compaction relocates entries.
-            if gained { return .progress }
+            if freedPage { return .progress }
         }
         if evicted >= Self.evictionsMax { return mayWait ? .step(.retry) : .none }
         guard let victim = victim(incoming: EntryRef.headerCharge + request.layout.charge, sparing: found) else {

@@ -6,9 +6,9 @@ extension Shard {
     /// The maximum number of expired entries that a writer drops before it writes.
     private static let expiriesPerWrite = 16
 
-    /// Implements `set`, `remove` and `apply`. It finds the entry, checks the stamp, allocates memory, mints a stamp and stores the entry.
+    /// Implements `set`, `remove` and `apply`. It finds the entry, checks the stamp, allocates memory, and stamps and stores the entry.
     ///
-    /// The stamp is minted after the allocation, because allocating may release the lock. Otherwise two writers of a key could mint their
+    /// The stamp is created after the allocation, because allocating may release the lock. Otherwise two writers of a key could get their
     /// stamps in one order and store their values in the other.
     /// - Parameters:
     ///   - stamp: The write's stamp, or `nil` to call `mint` once with the key's latest known stamp.
@@ -47,23 +47,23 @@ extension Shard {
             }
         }
 
-        guard let final = stamp ?? mint(guardStamp(request, found)) else { return .done(.aborted, .zero) }
-        if stamp == nil, let rejected = rejection(request, final, found, isMinted: true) { return .done(rejected, final) }
+        guard let writeStamp = stamp ?? mint(guardStamp(request, found)) else { return .done(.aborted, .zero) }
+        if stamp == nil, let rejected = rejection(request, writeStamp, found, isMinted: true) { return .done(rejected, writeStamp) }
         // A tombstone without a source version would lose to every versioned write. Raise the watermark instead, to reject older stamps.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
-            lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, final)
-            return discard(request, final, found)
+            lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, writeStamp)
+            return discard(request, writeStamp, found)
         }
-        if !request.tags.isEmpty, mustDiscardForRemovedTag(request, final) {
+        if !request.tags.isEmpty, mustDiscardForRemovedTag(request, writeStamp) {
             // One of the value's tags was already removed, so treat the value as if it had been stored and then removed by that tag.
-            _ = discard(request, final.successor, found)
-            return .done(request.isExplicit ? .stored : .discarded, final)
+            _ = discard(request, writeStamp.successor, found)
+            return .done(request.isExplicit ? .stored : .discarded, writeStamp)
         }
-        let lifetime = request.expiry(final)
-        guard hasRoom, !isDead(lifetime) else { return discard(request, final, found) }
-        store(request, final, lifetime, found, &pending)
+        let lifetime = request.expiry(writeStamp)
+        guard hasRoom, !isDead(lifetime) else { return discard(request, writeStamp, found) }
+        store(request, writeStamp, lifetime, found, &pending)
         publishAge()
-        return .done(.stored, final)
+        return .done(.stored, writeStamp)
     }
 
     // MARK: Stamp checks

@@ -125,15 +125,15 @@ extension ShardIndex {
     /// Doubles the directory that contains `location`. For a root or a directory of maximum size, this adds a nested directory instead.
     private func deepen(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let depth = location.count.trailingZeroBitCount + 1
-        if let owner = location.parent, depth <= IndexWord.depthMax, location.shift > 0 {
-            let old = IndexWord(bits: RelaxedAtomics.load32(owner))
+        if let parent = location.parent, depth <= IndexWord.depthMax, location.shift > 0 {
+            let old = IndexWord(bits: RelaxedAtomics.load32(parent))
             let item = slab.allocate(IndexWord.directoryClass(depth))
             guard item != 0 else { return .noMemory }
             let new = IndexWord(item: item, depth: depth)
             for position in 0..<1 << depth {
                 RelaxedAtomics.store32(address(new.offset) + position * 4, RelaxedAtomics.load32(location.words + position / 2 * 4))
             }
-            seqLock.write { RelaxedAtomics.store32(owner, new.bits) }
+            seqLock.write { RelaxedAtomics.store32(parent, new.bits) }
             slab.free(old.item)
             return .ready
         }
@@ -172,10 +172,10 @@ extension ShardIndex {
     }
 
     private func removeEmptyDirectory(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) {
-        while case let location = self.location(hash), let owner = location.parent {
+        while case let location = self.location(hash), let parent = location.parent {
             guard (0..<location.count).allSatisfy({ RelaxedAtomics.load32(location.words + $0 * 4) == 0 }) else { return }
-            let directory = IndexWord(bits: RelaxedAtomics.load32(owner))
-            seqLock.write { RelaxedAtomics.store32(owner, 0) }
+            let directory = IndexWord(bits: RelaxedAtomics.load32(parent))
+            seqLock.write { RelaxedAtomics.store32(parent, 0) }
             slab.free(directory.item)
         }
     }

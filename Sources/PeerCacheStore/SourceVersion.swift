@@ -60,7 +60,7 @@ extension Shard {
     /// Compares a write's source version with the stored entry's version. Returns `nil` if the stamps must decide.
     ///
     /// If the older version has the newer stamp, the watermark is raised above both stamps, so that the older version cannot return later.
-    /// - Parameter isMinted: Whether the stamp was just minted, which means that no other peer has this write.
+    /// - Parameter isMinted: Whether the stamp was just created, which means that no other peer has this write.
     mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> VersionComparison? {
         // A "not found" result has no version. If it replaced a versioned tombstone, older versions could be stored again.
         if case .absence = request.content, found != 0, entries[found].state.isTombstone, sourceVersion(entries[found]) > 0 {

@@ -61,7 +61,7 @@ package enum WriteResult: Hashable, Sendable {
     case discarded
     /// The store does not hold the slot or does not know the cache, and is unchanged.
     case notReplica
-    /// The caller declined to mint a stamp, and the store is unchanged.
+    /// The caller declined to create a stamp, and the store is unchanged.
     case aborted
 }
 

@@ -71,12 +71,12 @@ package struct TimerWheel {
 
     /// Removes an entry, which must be in the wheel.
     package mutating func remove(_ handle: UInt32, _ entries: EntryMemory) {
-        let (next, back) = (entries[handle].timerNext, entries[handle].timerPrevious)
-        if next != 0 { entries[next].timerPrevious = back }
-        if back & Self.marker == 0 {
-            entries[back].timerNext = next
+        let (next, previous) = (entries[handle].timerNext, entries[handle].timerPrevious)
+        if next != 0 { entries[next].timerPrevious = previous }
+        if previous & Self.marker == 0 {
+            entries[previous].timerNext = next
         } else {
-            let list = Int(back & ~Self.marker)
+            let list = Int(previous & ~Self.marker)
             heads[list] = next
             if next == 0, list < Self.draining { occupied[list / 64] &= ~(1 << UInt64(list % 64)) }
         }
@@ -85,9 +85,9 @@ package struct TimerWheel {
 
     /// Updates the neighbours' links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: EntryMemory) {
-        let (next, back) = (entries[handle].timerNext, entries[handle].timerPrevious)
+        let (next, previous) = (entries[handle].timerNext, entries[handle].timerPrevious)
         if next != 0 { entries[next].timerPrevious = handle }
-        if back & Self.marker == 0 { entries[back].timerNext = handle } else { heads[Int(back & ~Self.marker)] = handle }
+        if previous & Self.marker == 0 { entries[previous].timerNext = handle } else { heads[Int(previous & ~Self.marker)] = handle }
     }
 
     // MARK: Advancing time
@@ -172,14 +172,14 @@ package struct TimerWheel {
     package func check(_ entries: EntryMemory) -> String? {
         var seen = 0
         for list in 0..<Self.listCount {
-            var (handle, back) = (heads[list], Self.marker | UInt32(list))
+            var (handle, previous) = (heads[list], Self.marker | UInt32(list))
             if list < Self.draining, (handle != 0) != (occupied[list / 64] >> UInt64(list % 64) & 1 == 1) {
                 return "timer list \(list) has the wrong occupancy bit"
             }
             while handle != 0, seen <= count {
-                if entries[handle].timerPrevious != back { return "timer list \(list) is not linked at \(handle)" }
+                if entries[handle].timerPrevious != previous { return "timer list \(list) is not linked at \(handle)" }
                 seen += 1
-                (back, handle) = (handle, entries[handle].timerNext)
+                (previous, handle) = (handle, entries[handle].timerNext)
             }
         }
         return seen == count ? nil : "the wheel has \(seen) entries instead of \(count)"

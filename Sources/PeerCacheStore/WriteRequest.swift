@@ -55,7 +55,7 @@ struct WriteRequest {
         case .value(_, nil, _): .never
         case .value(_, let ttl?, _): Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: staleWindow, now: now).map { .until($0) } ?? .expired
         case .absence(let ttl): Lifetime.expiry(of: stamp, ttl: ttl, now: now).map { .until($0) } ?? .expired
-        case .tombstone(_, let keep): now.isAtOrAfter(keep) ? .expired : .until(keep)
+        case .tombstone(_, let keepUntil): now.isAtOrAfter(keepUntil) ? .expired : .until(keepUntil)
         }
     }
 }
@@ -76,6 +76,6 @@ enum WriteStep: Sendable {
     case done(WriteResult, Stamp)
     /// The shard has evicted as much as it may without releasing its lock. The caller must retry.
     case retry
-    /// Another shard must free a page, starting with `donor`. Nothing was minted or stored, but this shard may have evicted entries.
+    /// Another shard must free a page, starting with `donor`. Nothing was stamped or stored, but this shard may have evicted entries.
     case blocked(donor: Int)
 }

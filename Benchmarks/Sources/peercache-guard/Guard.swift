@@ -62,7 +62,7 @@ struct Guard: AsyncParsableCommand {
 
     private static func measure(client: CachePeer, server: CachePeer, served loop: any EventLoop) async throws -> [Path] {
         let options = CacheOptions(copies: 1, nearFor: .zero)
-        let (far, near) = (Self.cache(client, "far", options), Self.cache(client, "near", .init(copies: 1, nearFor: .seconds(60))))
+        let (plain, near) = (Self.cache(client, "far", options), Self.cache(client, "near", .init(copies: 1, nearFor: .seconds(60))))
         _ = (Self.cache(server, "far", options), Self.cache(server, "near", .init(copies: 1, nearFor: .seconds(60))))
         for _ in 0..<1_000 {
             if client.readiness.isReady, server.readiness.isReady, client.snapshot().memberCount == 2 { break }
@@ -71,10 +71,10 @@ struct Guard: AsyncParsableCommand {
         let value = ByteBuffer(repeating: 7, count: 100)
         var own: [Int] = [], others: [Int] = []
         for key in 0..<400 {
-            try await far.set(key, value)
+            try await plain.set(key, value)
             try await near.set(key, value)
             _ = try await near.get(key)
-            if try await far.explain(key).isOwnedHere { own.append(key) } else { others.append(key) }
+            if try await plain.explain(key).isOwnedHere { own.append(key) } else { others.append(key) }
         }
         guard let localKey = own.first, let other = others.first else { throw ValidationError("one peer owns all keys") }
 
@@ -84,12 +84,12 @@ struct Guard: AsyncParsableCommand {
         paths.append(
             Path(
                 name: "local store hit", allowed: 4.5,
-                counted: try await minAllocations { for _ in 0..<operations { _ = try await far.get(localKey) } })
+                counted: try await minAllocations { for _ in 0..<operations { _ = try await plain.get(localKey) } })
         )
         var (served, total) = (Double.infinity, Double.infinity)
         for _ in 0..<rounds {
             let (before, beforeServed) = (peercache_process_allocations(), try await loop.submit { peercache_thread_allocations() }.get())
-            for _ in 0..<operations { _ = try await far.get(other) }
+            for _ in 0..<operations { _ = try await plain.get(other) }
             let (after, afterServed) = (peercache_process_allocations(), try await loop.submit { peercache_thread_allocations() }.get())
             served = min(served, Double(afterServed - beforeServed) / Double(operations))
             total = min(total, Double(after - before) / Double(operations))

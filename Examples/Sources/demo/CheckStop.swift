@@ -48,11 +48,11 @@ struct CheckStop: Check {
 
     private static func termination(of shop: ShopProcess) async throws -> TerminationStatus {
         // Kill a shop that does not exit in time, so that the wait below ends. The nonzero status then fails the check.
-        let killer = Task {
+        let killTask = Task {
             try await Task.sleep(for: timeout)
             shop.kill()
         }
-        defer { killer.cancel() }
+        defer { killTask.cancel() }
         return try await shop.termination()
     }
 }

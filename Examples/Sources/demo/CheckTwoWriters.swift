@@ -21,19 +21,19 @@ struct CheckTwoWriters: Check {
 
         try await Self.save(ids, through: shops)
         try await Task.sleep(for: Self.nearCacheExpiryDelay)
-        var wrong = 0
+        var mismatches = 0
         var firstWins = 0
         let clients = shops.map { ShopClient($0) }
         for id in ids {
             let saved = try await clients[0].storedProduct(id)
             if saved.stock == Self.stock(0) { firstWins += 1 }
-            for client in clients where try await client.product(id) != saved { wrong += 1 }
+            for client in clients where try await client.product(id) != saved { mismatches += 1 }
         }
         return CheckOutcome(
-            passed: wrong == 0,
-            detail: "\(ids.count) products, each saved through two instances at once: \(wrong) of \(ids.count * shops.count) reads "
+            passed: mismatches == 0,
+            detail: "\(ids.count) products, each saved through two instances at once: \(mismatches) of \(ids.count * shops.count) reads "
                 + "differed from the database; the first writer won for \(firstWins) products",
-            figures: ["products": Double(ids.count), "wrongAnswers": Double(wrong), "keptOfFirstInstance": Double(firstWins)])
+            figures: ["products": Double(ids.count), "wrongAnswers": Double(mismatches), "keptOfFirstInstance": Double(firstWins)])
     }
 
     /// Returns the distinct stock value that writer 0 or writer 1 saves.

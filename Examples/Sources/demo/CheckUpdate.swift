@@ -76,20 +76,20 @@ struct CheckUpdate: Check {
     private static func poll(
         _ connection: HTTPConnection, id: Int, for expected: String, since start: ContinuousClock.Instant
     ) async throws -> Propagation {
-        var oldFor: Duration?
+        var staleFor: Duration?
         while ContinuousClock.now - start < timeout {
             let sentAt = ContinuousClock.now - start
-            let answer = try await connection.send(.GET, "/products/\(id)")
-            guard answer.status == 200 else {
-                throw UnexpectedResponse(request: "GET /products/\(id)", status: answer.status, text: String(buffer: answer.body))
+            let response = try await connection.send(.GET, "/products/\(id)")
+            guard response.status == 200 else {
+                throw UnexpectedResponse(request: "GET /products/\(id)", status: response.status, text: String(buffer: response.body))
             }
-            if String(buffer: answer.body).contains(expected) {
-                return Propagation(staleFor: oldFor, delay: ContinuousClock.now - start)
+            if String(buffer: response.body).contains(expected) {
+                return Propagation(staleFor: staleFor, delay: ContinuousClock.now - start)
             }
-            oldFor = sentAt
+            staleFor = sentAt
             try await Task.sleep(for: .milliseconds(1))
         }
-        return Propagation(staleFor: oldFor, delay: nil)
+        return Propagation(staleFor: staleFor, delay: nil)
     }
 }
 

@@ -89,15 +89,15 @@ final class Traffic: Sendable {
         let path =
             ids.count == 1 ? "/products/\(ids[0])" : "/products?ids=" + ids.map { String($0) }.joined(separator: ",")
         let start = ContinuousClock.now
-        let answer = try await connection.send(.GET, path)
-        guard answer.status == 200, containsProduct(ids[0], answer) else {
-            throw UnexpectedResponse(request: "GET \(path)", status: answer.status, text: String(buffer: answer.body))
+        let response = try await connection.send(.GET, path)
+        guard response.status == 200, containsProduct(ids[0], response) else {
+            throw UnexpectedResponse(request: "GET \(path)", status: response.status, text: String(buffer: response.body))
         }
         recorder.success(after: ContinuousClock.now - start)
     }
 
-    private func containsProduct(_ id: Int, _ answer: HTTPResponse) -> Bool {
-        let bytes = answer.body.readableBytesView
+    private func containsProduct(_ id: Int, _ response: HTTPResponse) -> Bool {
+        let bytes = response.body.readableBytesView
         return bytes.contains(Array("\"id\":\(id),".utf8)) || bytes.contains(Array("\"id\":\(id)}".utf8))
     }
 }

@@ -106,32 +106,32 @@ struct TinyLFU: ~Copyable {
         while true {
             scanned &+= 1
             let isLast = scanned >= Self.scanMax
-            let (candidate, other) = (window.last(sparing: spared, entries), main.last(sparing: spared, entries))
-            if candidate != 0, other == 0 || window.cost &+ incoming > windowMax {
+            let (candidate, mainVictim) = (window.last(sparing: spared, entries), main.last(sparing: spared, entries))
+            if candidate != 0, mainVictim == 0 || window.cost &+ incoming > windowMax {
                 if !isLast, requeueIfUsed(candidate, era: era, entries) { continue }
                 if !isLast, hasRoom(for: candidate, entries) {
                     moveToMain(candidate, entries)
                     continue
                 }
-                if other == 0 { return candidate }
-                if !isLast, requeueIfUsed(other, era: era, entries) { continue }
-                if shift.isDetected { return other }
-                guard isAdmitted(candidate, insteadOf: other, entries) else {
+                if mainVictim == 0 { return candidate }
+                if !isLast, requeueIfUsed(mainVictim, era: era, entries) { continue }
+                if shift.isDetected { return mainVictim }
+                guard isAdmitted(candidate, insteadOf: mainVictim, entries) else {
                     let hash = entries.hash(candidate)
                     if RejectedKeys.isSampled(hash, entries: count) { rejected.record(hash, era: entries.era(candidate)) }
                     return candidate
                 }
                 moveToMain(candidate, entries)
-                if isLast || sketch.isEmpty { return other }
+                if isLast || sketch.isEmpty { return mainVictim }
                 continue
             }
-            if !isLast, other != 0, requeueIfUsed(other, era: era, entries) { continue }
-            // If the main queue is too large and the window has room, move `other` to the window, where it competes for admission again.
-            guard other != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(other) <= windowMax else {
-                return other
+            if !isLast, mainVictim != 0, requeueIfUsed(mainVictim, era: era, entries) { continue }
+            // If the main queue is too large and the window has room, move `mainVictim` there, to compete for admission again.
+            guard mainVictim != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(mainVictim) <= windowMax else {
+                return mainVictim
             }
-            main.remove(other, entries)
-            window.pushBack(other, entries)
+            main.remove(mainVictim, entries)
+            window.pushBack(mainVictim, entries)
         }
     }
 
@@ -147,9 +147,9 @@ struct TinyLFU: ~Copyable {
         return true
     }
 
-    /// Returns whether `candidate` may displace `other`. Explicit writes always may, because there may be no loader to restore them.
-    private func isAdmitted(_ candidate: UInt32, insteadOf other: UInt32, _ entries: some PolicyEntries) -> Bool {
-        entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(other, entries)
+    /// Returns whether `candidate` may displace `mainVictim`. Explicit writes always may, because there may be no loader to restore them.
+    private func isAdmitted(_ candidate: UInt32, insteadOf mainVictim: UInt32, _ entries: some PolicyEntries) -> Bool {
+        entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(mainVictim, entries)
     }
 
     private func uses(_ handle: UInt32, _ entries: some PolicyEntries) -> Int {

@@ -46,8 +46,8 @@ extension SimulatedCluster {
 
     // MARK: Network events
 
-    func take(_ happening: SimulatedNetwork.ProcessEvent) {
-        switch happening {
+    func take(_ event: SimulatedNetwork.ProcessEvent) {
+        switch event {
         case .connected(let stream): submit(.connected(stream), peers[stream.ends[0].process])
         case .refused(let stream): endDial(stream, .refused)
         case .delivered(let payload, let stream, let end):

@@ -89,7 +89,7 @@ package final class SimulatedCluster {
     package func advance(by nanoseconds: Int64) { advance(to: time + nanoseconds) }
 
     package func advance(to end: Int64) {
-        while let happening = network.next(until: end) { take(happening) }
+        while let event = network.next(until: end) { take(event) }
     }
 
     /// Runs until the condition holds, checking it every `step`. Returns the elapsed time, or nil if `limit` is reached first.

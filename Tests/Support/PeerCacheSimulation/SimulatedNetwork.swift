@@ -95,7 +95,7 @@ final class SimulatedNetwork {
     /// Returns the next event up to the time `end`. If there is none, it advances the clock to `end` and returns nil.
     func next(until end: Int64) -> ProcessEvent? {
         while true {
-            if let happening = pending.popLast() { return happening }
+            if let processEvent = pending.popLast() { return processEvent }
             guard let due = queue.nextTime, due <= end, let entry = queue.pop() else {
                 time = max(time, end)
                 return nil
@@ -111,7 +111,7 @@ final class SimulatedNetwork {
 
     func push(_ occurrence: QueuedEvent, at time: Int64) { queue.push(occurrence, at: time) }
 
-    func report(_ happening: ProcessEvent) { pending.append(happening) }
+    func report(_ processEvent: ProcessEvent) { pending.append(processEvent) }
 
     // MARK: Links
 

@@ -60,8 +60,8 @@ extension SimulatedQuorum {
             publish(alive, spread: 20)
         } else if scenario.splits, choice < 6, alive.count > scenario.scheme.copies {
             // A subset of the peers declares the rest dead. The excluded peers remain reachable and do not learn of the declaration.
-            let some = alive.shuffled(using: &random).prefix(Int.random(in: scenario.scheme.copies...alive.count, using: &random))
-            publish(Array(some), spread: 20)
+            let subset = alive.shuffled(using: &random).prefix(Int.random(in: scenario.scheme.copies...alive.count, using: &random))
+            publish(Array(subset), spread: 20)
         } else if scenario.splits {
             // Declare a peer dead and let it rejoin.
             let others = alive.filter { $0 != victim && side[$0] == side[victim] }

@@ -46,7 +46,7 @@ extension SimulatedReplicas {
                 problem = "operation \(id) is retried after its deadline, at \(now / 1_000_000) ms"
             }
             if operation.use == .increment || operation.use == .read {
-                send(caller, index, .look(id, key: operation.key))
+                send(caller, index, .readVersioned(id, key: operation.key))
             } else if operation.isRead {
                 send(caller, index, .get(id, key: operation.key))
             } else {
@@ -54,7 +54,7 @@ extension SimulatedReplicas {
             }
         // Replicas may return stale values on behalf of an unresponsive owner, so the simulator does not read from them.
         case .readReplicas: resumeCaller(id, after: .missedAtReplicas(isReached: true))
-        case .wait(_, let nanoseconds): queue.push(.look(id), at: now + min(nanoseconds, Self.pollInterval))
+        case .wait(_, let nanoseconds): queue.push(.pollCaller(id), at: now + min(nanoseconds, Self.pollInterval))
         case .load where operation.use == .read: end(id)
         case .load:
             let row = rows[operation.key]
@@ -71,11 +71,11 @@ extension SimulatedReplicas {
     /// Resumes a waiting caller if the awaited peer is reachable, the placement has changed, or the wait has timed out.
     mutating func pollCaller(_ id: OperationID) {
         guard let operation = operations[id] else { return }
-        if let end = stallEnd(operation.caller) { return queue.push(.look(id), at: end) }
+        if let end = stallEnd(operation.caller) { return queue.push(.pollCaller(id), at: end) }
         let other = operation.waitsFor.flatMap { id in peers.firstIndex { $0.id == id } }
         let isConnected = other.map { peers[$0].isAlive && side[$0] == side[operation.caller] } ?? false
         let hasUpdate = isConnected || peers[operation.caller].placement.digest != operation.requestPlacementDigest
-        guard hasUpdate || now >= operation.waitsUntil else { return queue.push(.look(id), at: now + Self.pollInterval) }
+        guard hasUpdate || now >= operation.waitsUntil else { return queue.push(.pollCaller(id), at: now + Self.pollInterval) }
         resumeCaller(id, after: .waited(wasSignalled: hasUpdate))
     }
 

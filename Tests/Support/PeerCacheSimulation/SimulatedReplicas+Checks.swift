@@ -32,11 +32,11 @@ extension SimulatedReplicas {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in durableStamps.indices where durableStamps[key] > .zero {
             let isStored = peers.indices.contains { peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key] }
-            let hadCopies = scenario.ackedBy > 1 || (isSettled && replicatedStamps[key] >= durableStamps[key])
-            if hadCopies, !isStored, scenario.copies[cache(of: key)] > 1, scenario.requiresDurability {
+            let wasReplicated = scenario.ackedBy > 1 || (isSettled && replicatedStamps[key] >= durableStamps[key])
+            if wasReplicated, !isStored, scenario.copies[cache(of: key)] > 1, scenario.requiresDurability {
                 problem = "key \(key): all copies of \(durableStamps[key]) are lost with peer \(victim), at \(now / 1_000_000) ms"
             }
-            if !hadCopies || !isStored { durableStamps[key] = .zero }
+            if !wasReplicated || !isStored { durableStamps[key] = .zero }
             replicatedStamps[key] = .zero
         }
         for key in newest.indices where latestKnownStamp(victim, key) >= newest[key] && !isKnown(key, newest[key]) {
@@ -66,7 +66,7 @@ extension SimulatedReplicas {
                 problem =
                     "peer \(index): \(machine.unsettledCount) slots unsettled, \(machine.pendingHandoffCount) owed, \(machine.dirtyCount) dirty at the end"
             }
-            if let broken = peers[index].store.checkInvariants() { problem = "peer \(index): \(broken)" }
+            if let violation = peers[index].store.checkInvariants() { problem = "peer \(index): \(violation)" }
         }
         if scenario.surges, problem == nil, !isFullyReplicated(table) { problem = "a slot is missing a replica" }
         checkReplicas()

@@ -84,7 +84,7 @@ extension SimulatedReplicas {
 
     mutating func handleVersionedRead(_ index: Int, _ caller: Int, _ id: OperationID, _ key: Int) {
         guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(id)) }
-        send(index, caller, .looked(id, row: read(index, key), latestKnownStamp(index, key), isApart: hasFoundedOwnGroup(index)))
+        send(index, caller, .looked(id, row: read(index, key), latestKnownStamp(index, key), isIsolated: hasFoundedOwnGroup(index)))
     }
 
     // MARK: Final checks

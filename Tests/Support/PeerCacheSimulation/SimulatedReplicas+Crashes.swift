@@ -57,7 +57,7 @@ extension SimulatedReplicas {
         guard OwnerWrite.mayAcknowledge(storedIn: write.leaseGeneration, current: generation, holdsLease: holdsLease(owner)) else {
             return handleLostRequest(id)
         }
-        send(owner, write.caller, .written(id, stamp, isApart: false))
+        send(owner, write.caller, .written(id, stamp, isIsolated: false))
     }
 
     // MARK: The journal

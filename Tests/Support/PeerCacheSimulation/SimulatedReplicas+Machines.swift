@@ -130,33 +130,33 @@ extension SimulatedReplicas {
         case .report, .missed: return .none
         case .compare: return (try? PayloadDecoder.differences(bytes)).map { .differ($0) } ?? .none
         case .pull(let pull, _, _):
-            guard let page = exchange(index).apply(bytes, request: pull, modes: peers[index].machine.batchModes(of: id)) else {
+            guard let batch = exchange(index).apply(bytes, request: pull, modes: peers[index].machine.batchModes(of: id)) else {
                 return .none
             }
             statistics.pages += 1
-            if page.refused > 0 { problem = "a transfer batch had rejected entries: \(page)" }
-            fetchDeferred(page, at: index, from: other)
-            trace(index, "has from \(other) the slots of", of: SlotSet(pull.slots.prefix(page.slots)))
-            return .pulled(slots: page.slots, next: page.next, bytes: page.bytes)
+            if batch.refused > 0 { problem = "a transfer batch had rejected entries: \(batch)" }
+            fetchDeferred(batch, at: index, from: other)
+            trace(index, "has from \(other) the slots of", of: SlotSet(pull.slots.prefix(batch.slots)))
+            return .pulled(slots: batch.slots, next: batch.next, bytes: batch.bytes)
         case .repair(let bucket):
             var shipped: [Message] = []
-            let page = exchange(index).repair(bucket, with: bytes, of: peers[other].id) { _, key, info, content in
+            let batch = exchange(index).repair(bucket, with: bytes, of: peers[other].id) { _, key, info, content in
                 shipped.append(.apply(key: Self.key(key), info.stamp, row: info.isTombstone ? nil : Self.row(info.split(content).value)))
             }
-            guard let page else { return .none }
+            guard let batch else { return .none }
             for message in shipped { send(index, other, message) }
-            fetchDeferred(page, at: index, from: other)
+            fetchDeferred(batch, at: index, from: other)
             statistics.repairs += 1
-            return .repaired(bytes: page.bytes)
+            return .repaired(bytes: batch.bytes)
         }
     }
 
     /// Copies the values that did not fit into a transfer batch. The simulator does this instantly.
-    private mutating func fetchDeferred(_ page: TransferBatchResult, at index: Int, from other: Int) {
-        for key in page.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
+    private mutating func fetchDeferred(_ batch: TransferBatchResult, at index: Int, from other: Int) {
+        for key in batch.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
             if let (stamp, row) = storedEntry(other, key) { apply(index, key, stamp, row) }
         }
-        for watermark in page.watermarks { peers[index].store.raiseWatermark(watermark) }
+        for watermark in batch.watermarks { peers[index].store.raiseWatermark(watermark) }
     }
 
     // MARK: Tracing

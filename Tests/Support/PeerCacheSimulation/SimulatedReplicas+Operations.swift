@@ -57,7 +57,7 @@ extension SimulatedReplicas {
         case .beginRemovalRound(let id): beginRemovalRound(id)
         case .endRemovalRound(let id): endRemovalRound(id)
         case .begin(let id): begin(id)
-        case .look(let id): pollCaller(id)
+        case .pollCaller(let id): pollCaller(id)
         case .crash(let victim): if let table { crash(victim, table) }
         case .follow(let index): followWrites(index)
         case .replay(let index, let entry, let tries): replay(index, entry, tries)
@@ -109,11 +109,11 @@ extension SimulatedReplicas {
         case .fetched(let operation, let key, let caller, let stamp, let row): fetched(to, caller, operation, key, stamp, row)
         case .write(let operation, let key, let row, let seen): write(to, from, operation, key, row, seen: seen)
         case .got(let operation, let row, let isHit): handleReadResponse(operation, row, isHit: isHit)
-        case .written(let operation, let stamp, let isApart): handleWriteResponse(operation, stamp, by: from, isIsolated: isApart)
+        case .written(let operation, let stamp, let isIsolated): handleWriteResponse(operation, stamp, by: from, isIsolated: isIsolated)
         case .notOwner(let operation): resumeCaller(operation, after: .refused(isAgreed: true))
-        case .look(let operation, let key): handleVersionedRead(to, from, operation, key)
-        case .looked(let operation, let row, let seen, let isApart):
-            handleVersionedValue(operation, row, seen, by: from, isIsolated: isApart)
+        case .readVersioned(let operation, let key): handleVersionedRead(to, from, operation, key)
+        case .looked(let operation, let row, let seen, let isIsolated):
+            handleVersionedValue(operation, row, seen, by: from, isIsolated: isIsolated)
         case .overtaken(let operation):
             statistics.overtaken += 1
             resumeCaller(operation, after: .conflict)
@@ -142,7 +142,7 @@ extension SimulatedReplicas {
         case .apply(let key, _, _): peers[from].machine.markDirty(slot(key), at: peers[to].id)
         case .answer(let id, _, _): queue.push(.noAnswer(to, id), at: now + 300_000_000)
         case .get(let operation, _), .got(let operation, _, _), .write(let operation, _, _, _), .written(let operation, _, _),
-            .notOwner(let operation), .overtaken(let operation), .look(let operation, _), .looked(let operation, _, _, _),
+            .notOwner(let operation), .overtaken(let operation), .readVersioned(let operation, _), .looked(let operation, _, _, _),
             .yourTurn(let operation, _, _, _), .fill(let operation, _, _, _, _):
             handleLostRequest(operation)
         case .fetch(let operation, let key, let caller): fetched(from, caller, operation, key, .zero, nil)
@@ -165,8 +165,8 @@ extension SimulatedReplicas {
         guard started < scenario.operations else { return }
         started += 1
         let isFilling = scenario.isFilled && started <= scenario.keys
-        let every = scenario.operationsEvery
-        queue.push(.operate, at: now + Int64.random(in: every.lowerBound * 1_000..<every.upperBound * 1_000, using: &random))
+        let interval = scenario.operationsEvery
+        queue.push(.operate, at: now + Int64.random(in: interval.lowerBound * 1_000..<interval.upperBound * 1_000, using: &random))
         if !counts.isEmpty, !isFilling, started.isMultiple(of: 2) { return beginCount() }
         if scenario.tags > 0, !isFilling, started.isMultiple(of: 16), beginTagRemoval() { return }
         let key = isFilling ? started - 1 : Int.random(in: 0..<scenario.keys, using: &random)
@@ -304,7 +304,7 @@ extension SimulatedReplicas {
         let bytes = Array("\(key)".utf8), value = value(row, of: key)
         let (store, now, id, isServing) = (peers[index].store, tick(index), id(key), access(index, key, forWrite: true).isServing)
         func stamp(above known: Stamp) -> Stamp? { write.stamp(above: known, mint: { mint(index, above: $0) }, isServing: { isServing }) }
-        let (result, minted) = bytes.withUnsafeBytes { bytes in
+        let (result, chosen) = bytes.withUnsafeBytes { bytes in
             value.withUnsafeBytes { value in
                 let tags = tags(of: key), ttl = ttl(of: key)
                 return row == nil
@@ -315,8 +315,9 @@ extension SimulatedReplicas {
             }
         }
         trace?(
-            "\(self.now / 1_000_000) owner \(index) stores \(row.map { "\($0)" } ?? "nothing") of key \(key) at \(minted.clock): \(result)")
-        return (result, minted)
+            "\(self.now / 1_000_000) owner \(index) stores \(row.map { "\($0)" } ?? "nothing") of key \(key) at \(chosen.clock): \(result)"
+        )
+        return (result, chosen)
     }
 
     func latestKnownStamp(_ index: Int, _ key: Int) -> Stamp {
@@ -337,7 +338,7 @@ extension SimulatedReplicas {
         peers[index].safety.progress.willSend(side, slot: slot(key), to: others)
         guard count > 0 else {
             copy(index, key, stamp, row)
-            return send(index, caller, .written(operation, stamp, isApart: hasFoundedOwnGroup(index)))
+            return send(index, caller, .written(operation, stamp, isIsolated: hasFoundedOwnGroup(index)))
         }
         unconfirmed[operation] = PendingWrite(
             caller: caller, stamp: stamp, leaseGeneration: peers[index].lease.generation, isRequired: isRequired,

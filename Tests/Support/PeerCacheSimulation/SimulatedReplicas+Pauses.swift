@@ -37,10 +37,10 @@ extension SimulatedReplicas {
     mutating func allowLossIfUnreplicated(_ owner: Int, has key: Int) {
         guard scenario.ackedBy == 1, now - confirmedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
         else { return }
-        let isCopied = peers.indices.contains {
+        let isReplicated = peers.indices.contains {
             $0 != owner && peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key]
         }
-        if !isCopied { durableStamps[key] = durableStamps[key].predecessor }
+        if !isReplicated { durableStamps[key] = durableStamps[key].predecessor }
     }
 
     mutating func resume(_ pause: Pause) {

@@ -227,7 +227,7 @@ package struct SimulatedReplicas {
         case returned(Int)
         case loaded(Int, OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64, owner: Int)
         case beginRemovalRound(OperationID), endRemovalRound(OperationID)
-        case begin(OperationID), look(OperationID)
+        case begin(OperationID), pollCaller(OperationID)
         case crash(Int)
         case follow(Int)
         case replay(Int, CallerJournal.Entry, tries: Int)
@@ -245,9 +245,9 @@ package struct SimulatedReplicas {
         /// During a takeover, the new owner forwards a read to the slot's previous owner with `fetch`, and gets `fetched` in response.
         case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
         case got(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), overtaken(OperationID)
-        /// `isApart` is true if the owner belonged to a group that had not met the cluster.
-        case written(OperationID, Stamp, isApart: Bool)
-        case look(OperationID, key: Int), looked(OperationID, row: Int?, Stamp, isApart: Bool)
+        /// `isIsolated` is true if the owner belonged to a group that had not met the cluster.
+        case written(OperationID, Stamp, isIsolated: Bool)
+        case readVersioned(OperationID, key: Int), looked(OperationID, row: Int?, Stamp, isIsolated: Bool)
         case yourTurn(OperationID, key: Int, lease: Stamp, digest: UInt64)
         case fill(OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64)
         case askClock(OperationID), removeTag(OperationID, tag: Int, Stamp, digest: UInt64), tagRemoved(OperationID, isConfirmed: Bool)
@@ -364,15 +364,15 @@ package struct SimulatedReplicas {
 
     /// Runs all operations, lets the cluster settle for 20 s, and then checks every key on its replicas.
     package mutating func run() throws {
-        var restUntil = Int64.max
-        while problem == nil, let (time, event) = queue.pop(), time < restUntil {
+        var endTime = Int64.max
+        while problem == nil, let (time, event) = queue.pop(), time < endTime {
             now = time
             hash = (hash ^ UInt64(time)) &* 0x100_0000_01B3
             try handle(event)
-            if started >= scenario.operations, restUntil == .max, !isSplit, pause == nil, moving == 0,
+            if started >= scenario.operations, endTime == .max, !isSplit, pause == nil, moving == 0,
                 peers.allSatisfy({ $0.leavesAt == nil })
             {
-                restUntil = now + 20_000_000_000
+                endTime = now + 20_000_000_000
             }
         }
         statistics.evictions = peers.reduce(0) { $0 + $1.store.evictions(of: CacheIndex(0)) }

@@ -15,8 +15,8 @@ package enum StreamMeasurements {
         for probe in 0..<count {
             for ping in 0..<3 { network.schedule(.action(probe * 3 + ping), at: Int64(probe) * second + Int64(ping) * second / 10) }
         }
-        while let happening = network.next(until: Int64(count + 60) * second) {
-            switch happening {
+        while let event = network.next(until: Int64(count + 60) * second) {
+            switch event {
             case .timer(.action(let number)):
                 network.send(.frame(bytes(of: number / 3)), bytes: 64, on: stream, from: 0)
             case .delivered(.frame(let frame), _, let end):
@@ -41,8 +41,8 @@ package enum StreamMeasurements {
         for round in answered.indices {
             for dial in 0..<dials { network.schedule(.action(round), at: Int64(round) * 10 * second + Int64(dial) * second / 10) }
         }
-        while let happening = network.next(until: Int64(answered.count) * 10 * second) {
-            switch happening {
+        while let event = network.next(until: Int64(answered.count) * 10 * second) {
+            switch event {
             case .timer(.action(let round)):
                 let stream = network.makeStream(from: 0)
                 rounds[stream.number] = round

@@ -99,11 +99,13 @@ struct CrashScenarios {
 
     private func resetOnly(_ size: Int, _ loss: UInt32, _ refused: Int64) -> [GossipMeasurement] {
         let runs = options.resets, lab = lab(size, loss)
-        let wrong = falsePositives(lab, runs: runs) { seat, cluster in
+        let falseDeaths = falsePositives(lab, runs: runs) { seat, cluster in
             if refused > 0 { cluster.apply(.refuseBoth(seat, for: lab.duration(1_000_000...refused * 1_000_000))) }
             cluster.apply(.reset(seat))
         }
-        return [GossipMeasurement("alive.\(size).\(loss)%.reset-\(refused)ms", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [
+            GossipMeasurement("alive.\(size).\(loss)%.reset-\(refused)ms", Double(falseDeaths), "verdicts", bar: 0, basis: "\(runs) runs")
+        ]
     }
 
     private func refusedByMost(_ size: Int, _ loss: UInt32) -> [GossipMeasurement] {
@@ -116,38 +118,38 @@ struct CrashScenarios {
             lab.waitForConvergence()
             lab.cluster.advance(by: 12 * GossipLab.second)
         }
-        let wrong = Double(lab.cluster.falsePositives.count - before) * 1000 / Double(runs)
+        let falseDeaths = Double(lab.cluster.falsePositives.count - before) * 1000 / Double(runs)
         let bar = loss == 0 ? 0.0 : 6
-        return [GossipMeasurement("alive.\(size).\(loss)%.refused-by-most", wrong, "per 1000", bar: bar, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).\(loss)%.refused-by-most", falseDeaths, "per 1000", bar: bar, basis: "\(runs) runs")]
     }
 
     private func inboundRefused(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 10)
-        let wrong = falsePositives(lab(size, 0), runs: runs, causes: [.crashed]) { seat, cluster in
+        let falseDeaths = falsePositives(lab(size, 0), runs: runs, causes: [.crashed]) { seat, cluster in
             cluster.apply(.refuseInbound(seat, for: 20 * GossipLab.second))
             cluster.apply(.reset(seat))
             cluster.advance(by: 20 * GossipLab.second)
         }
-        return [GossipMeasurement("alive.\(size).inbound-refused", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).inbound-refused", Double(falseDeaths), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
     /// Simulates a peer whose sidecar proxy resets its connections and briefly refuses new connections. No peer may be declared dead. In
     /// particular, the affected peer must not conclude that the other peers have crashed.
     private func ownSidecar(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 10)
-        let wrong = falsePositives(lab(size, 0), runs: runs) { seat, cluster in
+        let falseDeaths = falsePositives(lab(size, 0), runs: runs) { seat, cluster in
             cluster.apply(.refuseBoth(seat, for: 400_000_000))
             cluster.apply(.reset(seat))
         }
-        return [GossipMeasurement("alive.\(size).own-sidecar", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).own-sidecar", Double(falseDeaths), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
     private func stopped(_ size: Int) -> [GossipMeasurement] {
         let runs = max(4, options.resets / 10), lab = lab(size, 0)
-        let wrong = falsePositives(lab, runs: runs, causes: [.crashed]) { seat, cluster in
+        let falseDeaths = falsePositives(lab, runs: runs, causes: [.crashed]) { seat, cluster in
             cluster.apply(.pause(seat, for: lab.duration(100_000_000...10 * GossipLab.second)))
         }
-        return [GossipMeasurement("alive.\(size).stopped", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
+        return [GossipMeasurement("alive.\(size).stopped", Double(falseDeaths), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
     private func unreachable(_ size: Int) -> [GossipMeasurement] {

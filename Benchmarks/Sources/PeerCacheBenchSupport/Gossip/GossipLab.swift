@@ -79,9 +79,9 @@ final class GossipLab {
     func quiet(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
         let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.falsePositives.count
         cluster.advance(by: seconds * Self.second)
-        let share = Double(size) * Double(seconds)
+        let peerSeconds = Double(size) * Double(seconds)
         return (
-            Double(cluster.counts.messageBytes - bytes) / share, Double(cluster.wireBytes - wire) / share,
+            Double(cluster.counts.messageBytes - bytes) / peerSeconds, Double(cluster.wireBytes - wire) / peerSeconds,
             cluster.falsePositives.count - wrong
         )
     }

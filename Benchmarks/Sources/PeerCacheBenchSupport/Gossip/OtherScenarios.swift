@@ -27,7 +27,7 @@ struct OtherScenarios {
 
     private func paused(_ size: Int, _ length: Int64) -> [GossipMeasurement] {
         let lab = lab(size), rounds = max(2, min(30, options.crashes / 10))
-        var wrong = 0, back = 0.0
+        var falseDeaths = 0, back = 0.0
         for _ in 0..<rounds {
             let seat = lab.anySeat(), before = lab.cluster.falsePositives.count
             let paused = lab.cluster.process(on: seat)
@@ -35,11 +35,11 @@ struct OtherScenarios {
             lab.cluster.advance(by: length * second)
             back = max(back, lab.secondsToAgree(limit: 60 * second) ?? 60)
             lab.cluster.advance(by: 35 * second)
-            wrong += lab.cluster.falsePositives[before...].count { length == 2 || $0.subject != paused }
+            falseDeaths += lab.cluster.falsePositives[before...].count { length == 2 || $0.subject != paused }
         }
         let name = "other.\(size).paused-\(length)s", basis = "\(rounds) pauses"
         return [
-            GossipMeasurement("\(name).wrong", Double(wrong), "verdicts", bar: 0, basis: basis),
+            GossipMeasurement("\(name).wrong", Double(falseDeaths), "verdicts", bar: 0, basis: basis),
             GossipMeasurement("\(name).back", back, "s", bar: length == 2 ? nil : 2, basis: basis),
         ]
     }
@@ -82,10 +82,10 @@ struct OtherScenarios {
         cluster.advance(by: 30 * second)
         for number in replaced where cluster.viewCount(of: number) > 0 { ghosts += 1 }
         cluster.checkTables()
-        let wrong = cluster.falsePositives.count - before, merges = cluster.violations.count
+        let falseDeaths = cluster.falsePositives.count - before, merges = cluster.violations.count
         return [
             GossipMeasurement("other.16.rolling.seen", seen, "s", bar: 1, basis: "6 restarts at the same address"),
-            GossipMeasurement("other.16.rolling.wrong", Double(wrong), "verdicts", bar: 0, basis: "16 restarts"),
+            GossipMeasurement("other.16.rolling.wrong", Double(falseDeaths), "verdicts", bar: 0, basis: "16 restarts"),
             GossipMeasurement("other.16.rolling.ghosts", Double(ghosts), "members", bar: 0, basis: "16 restarts"),
             GossipMeasurement("other.16.rolling.merges", Double(merges), "violations", bar: 0, basis: "5 peers from another cluster"),
         ]

@@ -33,7 +33,7 @@ struct ExpiryCommand: AsyncParsableCommand {
 
     func run() async throws {
         Machine.write(asJSON: json)
-        var measurements = Measurements(), quiet = InterferenceMonitor()
+        var measurements = Measurements(), interference = InterferenceMonitor()
         let length = min(1 << 22, (entries * 4).nextPowerOfTwo)
         let workload = try Workload(keyCount: entries, threads: threads, skew: 0.99, length: max(length, 1 << 16), seed: 1)
         let keys = workload.threads.map { _ in KeyBytes(count: entries) }
@@ -41,7 +41,7 @@ struct ExpiryCommand: AsyncParsableCommand {
             for policy in try StoreSubject.Policy.list(policies) {
                 Report.progress("expiry, \(policy.rawValue): round \(round) of \(rounds)")
                 // Do not repeat a round that other processes disturbed, because a round takes too long. The report shows the interference.
-                let result = try await quiet.measure(attempts: 1) { try await self.round(policy, workload, keys) }
+                let result = try await interference.measure(attempts: 1) { try await self.round(policy, workload, keys) }
                 let name = "expiry.\(policy.rawValue)"
                 for (percentile, label) in [(50.0, "p50"), (99.0, "p99"), (99.9, "p99.9"), (99.99, "p99.99"), (100.0, "max")] {
                     let before = result.before.microseconds(percentile), due = result.due.microseconds(percentile)
@@ -50,7 +50,7 @@ struct ExpiryCommand: AsyncParsableCommand {
                 measurements.add("\(name).memory", result.seconds, "s")
             }
         }
-        quiet.report(into: &measurements)
+        interference.report(into: &measurements)
         Report.write(measurements, asJSON: json)
     }
 

@@ -65,9 +65,9 @@ struct ManyCommand: AsyncParsableCommand {
         let own = try await load.repeated(callers: callers, round: round) { keys in
             guard try await cache.getMany(keys.next(size)).count == size else { throw ValidationError("preloaded keys were not found") }
         }.result
-        let name = "many.\(size).\(callers)", rivals = baseline.map { [$0] } ?? []
-        measurements.add("\(name).keys", own.throughput * Double(size), "1/s", against: rivals) { $0.throughput * Double(size) }
-        measurements.add("\(name).p50", own.p50, "µs", against: rivals, \.p50)
-        measurements.add("\(name).p99", own.p99, "µs", against: rivals, \.p99)
+        let name = "many.\(size).\(callers)", baselines = baseline.map { [$0] } ?? []
+        measurements.add("\(name).keys", own.throughput * Double(size), "1/s", against: baselines) { $0.throughput * Double(size) }
+        measurements.add("\(name).p50", own.p50, "µs", against: baselines, \.p50)
+        measurements.add("\(name).p99", own.p99, "µs", against: baselines, \.p99)
     }
 }

@@ -50,11 +50,11 @@ struct MemoryCommand: AsyncParsableCommand {
                 for part in try chosenParts {
                     for measurement in try measure(part, policy) {
                         let name = "memory.\(part.rawValue).\(policy.rawValue).\(measurement.name)"
-                        let rivals = part == .overhead ? others : []
-                        if rivals.isEmpty { measurements.add(name, measurement.value, measurement.unit) }
-                        for rival in rivals {
-                            let baseline = measurement.name == "rss" ? rival.resident : rival.counted
-                            measurements.add(name, measurement.value, measurement.unit, peer: (rival.name, baseline))
+                        let servers = part == .overhead ? others : []
+                        if servers.isEmpty { measurements.add(name, measurement.value, measurement.unit) }
+                        for server in servers {
+                            let baseline = measurement.name == "rss" ? server.resident : server.counted
+                            measurements.add(name, measurement.value, measurement.unit, peer: (server.name, baseline))
                         }
                     }
                 }

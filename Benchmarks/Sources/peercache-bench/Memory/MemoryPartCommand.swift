@@ -100,12 +100,12 @@ struct MemoryPartCommand: AsyncParsableCommand {
             }
         }
         store.setLimit(limit / 2)
-        let watching = ResidentMemoryMonitor()
+        let monitor = ResidentMemoryMonitor()
         Thread.detachNewThread {
             let start = Clock.nanoseconds
             while !isOver.isSet {
                 let seconds = Double(Clock.nanoseconds - start) / 1e9, resident = ResidentMemory.quick - before
-                watching.note(seconds, resident: resident, target: target)
+                monitor.note(seconds, resident: resident, target: target)
                 usleep(10_000)
             }
         }
@@ -123,7 +123,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
             return (1024, 0)
         }
         isOver.set()
-        let observed = watching.result
+        let observed = monitor.result
         return [
             MemoryMeasurement(name: "rssBefore", value: full, unit: "of old limit"),
             MemoryMeasurement(name: "seconds", value: observed.reached ?? Self.watchSeconds, unit: "s"),

@@ -32,7 +32,7 @@ struct NearCommand: AsyncParsableCommand {
 
     func run() async throws {
         options.printMachine()
-        var contest = Comparison(options)
+        var comparison = Comparison(options)
         for keyCount in try options.keyCounts {
             let workload = try options.workload(keyCount: keyCount)
             var runs: [any NearRun] = []
@@ -43,17 +43,18 @@ struct NearCommand: AsyncParsableCommand {
                 }
             }
             let programs = try options.start([.groupcache, .caffeine], workload, capacity: keyCount + keyCount / 20)
-            do { try await runRounds(keyCount, runs, programs, &contest) } catch {
+            do { try await runRounds(keyCount, runs, programs, &comparison) } catch {
                 for run in runs { await run.stop() }
                 throw error
             }
             for run in runs { await run.stop() }
             for program in programs { program.stop() }
         }
-        contest.report(asJSON: options.json)
+        comparison.report(asJSON: options.json)
     }
 
-    private func runRounds(_ keyCount: Int, _ runs: [any NearRun], _ programs: [BaselineProgram], _ contest: inout Comparison) async throws
+    private func runRounds(_ keyCount: Int, _ runs: [any NearRun], _ programs: [BaselineProgram], _ comparison: inout Comparison)
+        async throws
     {
         let others = programs.flatMap { program in
             program.system == .groupcache ? [(program, "view"), (program, "typed")] : [(program, "get")]
@@ -64,12 +65,12 @@ struct NearCommand: AsyncParsableCommand {
                 let name = "near.peek.\(run.name).\(keyCount)"
                 var means: [Int: Double] = [:]
                 for threads in try options.threadCounts {
-                    means[threads] = try await contest.runRound(name, threads: threads, seconds: options.seconds, others: others) {
+                    means[threads] = try await comparison.runRound(name, threads: threads, seconds: options.seconds, others: others) {
                         threads in
                         await PinnedThreads.run(threads, seconds: options.seconds) { run.peek(work: $0) }
                     }
                 }
-                contest.addScaling(name, means)
+                comparison.addScaling(name, means)
             }
         }
         for run in runs { try run.check() }

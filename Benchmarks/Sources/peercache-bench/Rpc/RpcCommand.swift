@@ -73,13 +73,13 @@ struct RpcCommand: AsyncParsableCommand {
 
     func run() async throws {
         if let pin { try ChildProcess.pin(to: pin) }
-        let rivals = try chosenRivals.compactMap(start)
-        defer { for rival in rivals { rival.stop() } }
+        let systems = try chosenRivals.compactMap(start)
+        defer { for system in systems { system.stop() } }
         let waiting =
-            try strict && rivals.contains { $0.name(of: .set, callers: 1) == "redis SET" }
+            try strict && systems.contains { $0.name(of: .set, callers: 1) == "redis SET" }
             ? RedisWait(keys: keys, valueBytes: valueBytes) : nil
         defer { waiting?.stop() }
-        Machine.write(peers: rivals.isEmpty ? [:] : BaselineProgram.versions, asJSON: json)
+        Machine.write(peers: systems.isEmpty ? [:] : BaselineProgram.versions, asJSON: json)
 
         let cluster = try RpcCluster(
             others: strict ? max(2, others) : others, loops: loops, isSecured: security == .sharedSecret, kind: strict ? .strict : .fast)
@@ -92,7 +92,7 @@ struct RpcCommand: AsyncParsableCommand {
             for round in 1...rounds {
                 for callers in try positiveNumbers(callers, "--callers") {
                     Report.progress("rpc, \(callers) callers: round \(round) of \(rounds)")
-                    try await measure(round: round, callers: callers, load, rivals, waiting, into: &measurements)
+                    try await measure(round: round, callers: callers, load, systems, waiting, into: &measurements)
                 }
             }
         } catch {
@@ -105,12 +105,12 @@ struct RpcCommand: AsyncParsableCommand {
 
     /// Runs one round of each operation against every system.
     private func measure(
-        round: Int, callers: Int, _ load: RpcLoad, _ rivals: [any Baseline], _ waiting: RedisWait?, into measurements: inout Measurements
+        round: Int, callers: Int, _ load: RpcLoad, _ systems: [any Baseline], _ waiting: RedisWait?, into measurements: inout Measurements
     ) async throws {
         for operation in try chosenOperations {
             var baseline: [BaselineResult] = []
-            for rival in rivals {
-                guard let result = try rival.result(operation, callers: callers, seconds: seconds) else { continue }
+            for system in systems {
+                guard let result = try system.result(operation, callers: callers, seconds: seconds) else { continue }
                 baseline.append(result)
                 // Let the system that was just measured finish its cleanup, because all systems share the same cores.
                 try await Task.sleep(for: .milliseconds(200))

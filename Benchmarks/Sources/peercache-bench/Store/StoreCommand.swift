@@ -37,17 +37,17 @@ struct StoreCommand: AsyncParsableCommand {
 
     func run() async throws {
         options.printMachine()
-        var contest = Comparison(options)
+        var comparison = Comparison(options)
         if try chosenOperations.contains(.get) {
-            for keyCount in try options.keyCounts { try await get(keyCount, &contest) }
+            for keyCount in try options.keyCounts { try await get(keyCount, &comparison) }
         }
-        if try chosenOperations.contains(.set) { try await set(&contest) }
-        if try chosenOperations.contains(.hostile) { try await hostile(&contest) }
-        contest.report(asJSON: options.json)
+        if try chosenOperations.contains(.set) { try await set(&comparison) }
+        if try chosenOperations.contains(.hostile) { try await hostile(&comparison) }
+        comparison.report(asJSON: options.json)
     }
 
     /// Measures reads of colliding keys, as chosen by an attacker who knows the hash function but not the store's secret.
-    private func hostile(_ contest: inout Comparison) async throws {
+    private func hostile(_ comparison: inout Comparison) async throws {
         let keyCount = 1024
         let workload = try options.workload(keyCount: keyCount)
         let colliding = Self.collidingKeys(count: keyCount)
@@ -56,7 +56,7 @@ struct StoreCommand: AsyncParsableCommand {
             let hostile = try StoreRun(policy, limit: 64 << 20, workload, valueBytes: options.valueBytes, keys: colliding)
             for run in [ordinary, hostile] { try run.fill() }
             for _ in 1...options.rounds {
-                try await contest.pair(
+                try await comparison.pair(
                     "store.get.\(policy.rawValue).hostile", seconds: options.seconds, ours: { hostile.get(work: $0) },
                     peer: ("ordinary", { ordinary.get(work: $0) }))
             }
@@ -74,17 +74,17 @@ struct StoreCommand: AsyncParsableCommand {
         return keys
     }
 
-    private func get(_ keyCount: Int, _ contest: inout Comparison) async throws {
+    private func get(_ keyCount: Int, _ comparison: inout Comparison) async throws {
         let workload = try options.workload(keyCount: keyCount)
         let limit = max(64 << 20, keyCount * (Workload.keyBytes + options.valueBytes + 256) * 2)
         let runs = try chosenPolicies.map { try StoreRun($0, limit: limit, workload, valueBytes: options.valueBytes) }
         for run in runs { try run.fill() }
         let programs = try options.start(BaselineProgram.System.allCases, workload, capacity: keyCount + keyCount / 20)
         defer { for program in programs { program.stop() } }
-        try await runRounds("store.get", keyCount, runs, programs.map { ($0, "get") }, &contest) { $0.get(work: $1) }
+        try await runRounds("store.get", keyCount, runs, programs.map { ($0, "get") }, &comparison) { $0.get(work: $1) }
     }
 
-    private func set(_ contest: inout Comparison) async throws {
+    private func set(_ comparison: inout Comparison) async throws {
         // Each thread cycles through its keys, so a key has long been evicted by the time it is set again.
         let workload = try Workload.cyclic(keyCount: setKeys, threads: options.threadCounts.max() ?? 1)
         let capacity = setKeys / 4
@@ -95,12 +95,12 @@ struct StoreCommand: AsyncParsableCommand {
         let programs = try options.start([.fastcache, .caffeine], workload, capacity: capacity)
         defer { for program in programs { program.stop() } }
         for run in runs { try run.fill(mayEvict: true) }
-        try await runRounds("store.set", setKeys, runs, programs.map { ($0, "set") }, &contest) { $0.set(work: $1) }
+        try await runRounds("store.set", setKeys, runs, programs.map { ($0, "set") }, &comparison) { $0.set(work: $1) }
         for run in runs where run.evictions == 0 { throw ValidationError("the sets evicted nothing") }
     }
 
     private func runRounds(
-        _ metric: String, _ keyCount: Int, _ runs: [StoreRun], _ others: [(BaselineProgram, String)], _ contest: inout Comparison,
+        _ metric: String, _ keyCount: Int, _ runs: [StoreRun], _ others: [(BaselineProgram, String)], _ comparison: inout Comparison,
         batch: @escaping @Sendable (StoreRun, Int) -> (operations: Int, misses: Int)
     ) async throws {
         for round in 1...options.rounds {
@@ -109,12 +109,12 @@ struct StoreCommand: AsyncParsableCommand {
                 let name = "\(metric).\(run.policy.rawValue).\(keyCount)"
                 var means: [Int: Double] = [:]
                 for threads in try options.threadCounts {
-                    means[threads] = try await contest.runRound(name, threads: threads, seconds: options.seconds, others: others) {
+                    means[threads] = try await comparison.runRound(name, threads: threads, seconds: options.seconds, others: others) {
                         threads in
                         await PinnedThreads.run(threads, seconds: options.seconds) { batch(run, $0) }
                     }
                 }
-                contest.addScaling(name, means)
+                comparison.addScaling(name, means)
             }
         }
     }

@@ -26,23 +26,23 @@ struct BaselineResult {
 
 extension Measurements {
     /// Adds the throughput, latency percentiles and server CPU time of one run, each paired with the other systems' results.
-    mutating func add(_ name: String, _ own: LoadResult, against rivals: [BaselineResult]) {
+    mutating func add(_ name: String, _ own: LoadResult, against baselines: [BaselineResult]) {
         let metrics: [(String, KeyPath<LoadResult, Double>, String)] = [
             ("throughput", \.throughput, "1/s"), ("p50", \.p50, "µs"), ("p95", \.p95, "µs"), ("p99", \.p99, "µs"),
         ]
         for (statistic, path, unit) in metrics {
-            add("\(name).\(statistic)", own[keyPath: path], unit, against: rivals) { $0[keyPath: path] }
+            add("\(name).\(statistic)", own[keyPath: path], unit, against: baselines) { $0[keyPath: path] }
         }
         guard let answering = own.answering else { return }
-        add("\(name).answering", answering, "µs", against: rivals.filter { $0.load.answering != nil }) { $0.answering ?? .nan }
+        add("\(name).answering", answering, "µs", against: baselines.filter { $0.load.answering != nil }) { $0.answering ?? .nan }
     }
 
     /// Adds one value, paired with each other system's corresponding value.
     mutating func add(
-        _ metric: String, _ value: Double, _ unit: String, against rivals: [BaselineResult], _ statistic: (LoadResult) -> Double
+        _ metric: String, _ value: Double, _ unit: String, against baselines: [BaselineResult], _ statistic: (LoadResult) -> Double
     ) {
-        if rivals.isEmpty { add(metric, value, unit) }
-        for rival in rivals { add(metric, value, unit, peer: (rival.name, statistic(rival.load))) }
+        if baselines.isEmpty { add(metric, value, unit) }
+        for baseline in baselines { add(metric, value, unit, peer: (baseline.name, statistic(baseline.load))) }
     }
 }
 

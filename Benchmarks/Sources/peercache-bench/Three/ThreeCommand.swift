@@ -108,8 +108,8 @@ struct ThreeCommand: AsyncParsableCommand {
         }
         var all: TimedLatencies?
         for child in children {
-            let answer = try child.answer(TimedLatencies.self)
-            if all == nil { all = answer } else { all?.add(answer) }
+            let latencies = try child.answer(TimedLatencies.self)
+            if all == nil { all = latencies } else { all?.add(latencies) }
         }
         guard let all else { throw ValidationError("no process responded") }
         return all.result

@@ -87,20 +87,20 @@ struct ValuesCommand: AsyncParsableCommand {
     ) async throws {
         let baseline = try redis.map { BaselineResult(name: "redis GET", load: try measureRedisUnderLoad($0)) }
         let large = try await load(cluster, cluster.keys.prefix(Self.keys(size)), size)
-        let few = try await load(cluster, cluster.keys.suffix(100), Self.small)
-        async let noise = large.run(.get, callers: besides, round: round)
-        let own = try await few.run(.get, callers: 1, round: round)
-        _ = try await noise
+        let smallLoad = try await load(cluster, cluster.keys.suffix(100), Self.small)
+        async let backgroundLoad = large.run(.get, callers: besides, round: round)
+        let own = try await smallLoad.run(.get, callers: 1, round: round)
+        _ = try await backgroundLoad
         measurements.add("values.beside.\(size).p50", own.p50, "µs", against: baseline.map { [$0] } ?? [], \.p50)
         measurements.add("values.beside.\(size).p99", own.p99, "µs", against: baseline.map { [$0] } ?? [], \.p99)
     }
 
     private func measureRedisUnderLoad(_ redis: RedisRun) throws -> LoadResult {
         try redis.set("small", bytes: Self.small)
-        let noise = try redis.endlessGets(clients: besides)
-        defer { noise.kill() }
+        let backgroundLoad = try redis.endlessGets(clients: besides)
+        defer { backgroundLoad.kill() }
         let result = try redis.run(["GET", "small"], clients: 1, seconds: seconds)
-        guard noise.isRunning else { throw ValidationError("the redis-benchmark that gets large values exited too early") }
+        guard backgroundLoad.isRunning else { throw ValidationError("the redis-benchmark that gets large values exited too early") }
         return result
     }
 }
