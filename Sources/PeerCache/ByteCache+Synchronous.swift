@@ -24,7 +24,7 @@ extension ByteCache {
         case .absent: isCached = false
         case .found(false), .needsLoad, .takingOver, .refused: return nil
         }
-        untyped.count(key, isCached ? .own : .absent)
+        untyped.recordRead(key, isCached ? .own : .absent)
         untyped.metrics.operations.record(.get, since: start)
         return isCached
     }

@@ -115,7 +115,7 @@ package struct ByteCache: Sendable {
     package func hasMemberWithPlainKeys() async throws -> Bool {
         _ = try await PeerCacheError.converting { try await cache.prepare() }
         let members = initialCache.cluster.routing.view?.members ?? []
-        return members.contains { $0.status.isPresent && $0.record.versionHigh < MemberRecord.hashesSecretKeys }
+        return members.contains { $0.status.isPresent && $0.record.versionHigh < MemberRecord.hashedSecretKeysVersion }
     }
 
     // MARK: Writing

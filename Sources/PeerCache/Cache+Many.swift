@@ -16,7 +16,7 @@ extension Cache {
         // This is inlinable because unspecialized generic code costs a few hundred nanoseconds per key.
         var values: [Key: Value] = [:]
         var requested: [Key] = []
-        let count = min(keys.underestimatedCount, Self.reservedMax)
+        let count = min(keys.underestimatedCount, Self.reservedCapacityMax)
         if near.storesDecodedValues { values.reserveCapacity(count) } else { requested.reserveCapacity(count) }
         var list = keyList(count: near.storesDecodedValues ? 0 : count)
         for key in keys {
@@ -30,7 +30,7 @@ extension Cache {
             }
         }
         if requested.isEmpty { return values }
-        let start = Self.clock
+        let start = Self.monotonicNanoseconds
         defer { recordGetManyDuration(since: start) }
         values.reserveCapacity(values.count + requested.count)
         let (results, deadline) = try await findMany(list)
@@ -52,13 +52,13 @@ extension Cache {
 
     /// The most keys to reserve capacity for in advance, because a sequence could repeat one key a billion times.
     @usableFromInline
-    static var reservedMax: Int { 4096 }
+    static var reservedCapacityMax: Int { 4096 }
 
     @usableFromInline
     func keyList(count: Int) -> KeyList { KeyList(count: count, untyped.secret) }
 
     @usableFromInline
-    static var clock: Int64 { ClusterClock.monotonicNanoseconds }
+    static var monotonicNanoseconds: Int64 { ClusterClock.monotonicNanoseconds }
 
     /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
@@ -101,11 +101,11 @@ extension Cache {
     @inlinable
     func checkUnambiguous(of key: Key, in values: [Key: Value]) throws {
         guard let index = values.index(forKey: key), values[index].key.keyBytes != key.keyBytes else { return }
-        throw ambiguous(key)
+        throw ambiguousKeyError(key)
     }
 
     @usableFromInline
-    func ambiguous(_ key: Key) -> any Error {
+    func ambiguousKeyError(_ key: Key) -> any Error {
         untyped.recordFailure(
             PeerCacheError(
                 .ambiguousKeys,

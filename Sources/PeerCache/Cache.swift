@@ -200,7 +200,7 @@ extension Cache {
         guard untyped.failure == nil, !untyped.cluster.lifecycle.isStopped else { return nil }
         let key = untyped.key(key.keyBytes)
         guard LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash) else { return nil }
-        guard untyped.keyHolder.isLocalCopyUsable(key.hash), !untyped.pendingRemovals.covers(key, of: untyped),
+        guard untyped.keyHolder.isLocalReplicaUsable(key.hash), !untyped.pendingRemovals.covers(key, of: untyped),
             let found = untyped.storedValue(key)
         else { return nil }
         return untyped.isInvalidated(found, of: key, by: untyped.invalidationFence(for: key)) ? nil : try? codec.decode(found.bytes)

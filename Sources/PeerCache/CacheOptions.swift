@@ -107,10 +107,10 @@ public struct CacheOptions: Sendable, Hashable {
     }
 
     /// The quorum sizes of a strict cache, or nil for a primary-backup cache. A cache with a single copy is always primary-backup.
-    package var scheme: QuorumScheme? { copies > 1 ? QuorumScheme(copies: copies, readFrom: readFrom, ackedBy: ackedBy) : nil }
+    package var quorumSizes: QuorumSizes? { copies > 1 ? QuorumSizes(copies: copies, readFrom: readFrom, ackedBy: ackedBy) : nil }
 
     /// The effective value of ``nearFor``.
-    package var effectiveNearFor: Duration { nearFor ?? (scheme != nil ? .zero : .seconds(1)) }
+    package var effectiveNearFor: Duration { nearFor ?? (quorumSizes != nil ? .zero : .seconds(1)) }
 
     /// The stale window (``staleFor``) in store ticks, rounded up.
     package var staleWindowTicks: UInt32 {
@@ -134,7 +134,7 @@ public struct CacheOptions: Sendable, Hashable {
         try check(1...copies ~= readFrom, "readFrom", readFrom, "use 1...\(copies), because it cannot exceed `copies`")
         try check(1...copies ~= ackedBy, "ackedBy", ackedBy, "use 1...\(copies), because it cannot exceed `copies`")
         try check(
-            readFrom == 1 || scheme != nil, "readFrom", readFrom,
+            readFrom == 1 || quorumSizes != nil, "readFrom", readFrom,
             "reading from several replicas requires readFrom + ackedBy > `copies` (\(copies)); raise `ackedBy`, or use 1")
         if let memoryMax {
             try check(
@@ -142,7 +142,7 @@ public struct CacheOptions: Sendable, Hashable {
                 "use at least \(ByteStore.quotaMin) bytes, for example .megabytes(1), or nil")
         }
         try check(
-            tier != true || scheme == nil, "tier", true,
+            tier != true || quorumSizes == nil, "tier", true,
             "a strict cache (readFrom + ackedBy > copies) cannot use a tier, which could return stale values; use nil or false")
         try check(effectiveNearFor >= .zero, "nearFor", effectiveNearFor, "use zero (no near cache) or more")
         try check(0...1_000_000_000 ~= nearSampling, "nearSampling", nearSampling, "use 0 (no sampling) or 1...1000000000")

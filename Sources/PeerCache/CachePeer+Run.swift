@@ -19,7 +19,7 @@ extension CachePeer {
             if cluster.lifecycle.wasStoppedBeforeRun { return }
             throw PeerCacheError(.alreadyRunning, "run() was already called. Create a new CachePeer to run again.")
         }
-        defer { end() }
+        defer { markStopped() }
         if let error = engine.caches.firstError { throw PeerCacheError.converting(error) }
         if cluster.lifecycle.isAlone {
             await waitForStopRequest()
@@ -54,7 +54,7 @@ extension CachePeer {
     /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call it before
     /// ``run()``, that method returns immediately.
     public func stop() async {
-        if !cluster.lifecycle.requestStop() { end() }
+        if !cluster.lifecycle.requestStop() { markStopped() }
         await Task { await cluster.lifecycle.waitUntilStopped() }.value  // An unstructured task ignores the caller's cancellation.
     }
 
@@ -80,9 +80,9 @@ extension CachePeer {
         }
     }
 
-    private func end() {
+    private func markStopped() {
         engine.stop()
-        broadcast.finish()
+        eventBroadcast.finish()
         cluster.lifecycle.signalStopped()
     }
 
@@ -163,9 +163,9 @@ extension CachePeer {
         let old = cluster.me, new = makePeerID()
         let validated = try configuration.validated(me: new)
         engine.updater.startOver(as: new)
-        identity.withLock { $0 = Self.identity(validated.transport, cluster, engine.makeRequestHandler(), broadcast) }
+        identity.withLock { $0 = Self.identity(validated.transport, cluster, engine.makeRequestHandler(), eventBroadcast) }
         cluster.logger.warning("Cache peer has a new ID", metadata: [LogKey.peer.rawValue: "\(new)"])
-        broadcast.send(.duplicateIdentity(old: old.description, new: new.description)) { [] }
+        eventBroadcast.send(.duplicateIdentity(old: old.description, new: new.description)) { [] }
     }
 
     private func start(_ transport: PeerTransport) async throws -> PeerAddress {

@@ -6,7 +6,7 @@ extension CachePeer {
     package var logger: Logger { cluster.logger }
     /// The maximum size of a cached value, in bytes.
     package var valueBytesMax: Int { cluster.valueBytesMax }
-    package var valueLimit: String { cluster.valueLimitDescription }
+    package var valueLimitDescription: String { cluster.valueLimitDescription }
     /// The cluster's time, in milliseconds since 1970. Reading it takes a lock.
     package var clusterMilliseconds: UInt64 { cluster.milliseconds }
 }

@@ -160,7 +160,7 @@ extension CachePeer {
             },
             memberCount: view?.placed.count ?? 0, placementDigest: routing.digest,
             caches: Dictionary(uniqueKeysWithValues: engine.caches.all.map { ($0.name, PeerSnapshot.Cache($0)) }),
-            storeBytes: memory.counted, storeBytesMax: memory.limit,
+            storeBytes: memory.usedBytes, storeBytesMax: memory.limit,
             entries: memory.entries, evictions: UInt64(memory.evictions), expiries: UInt64(memory.expiries),
             nearEntries: engine.coherence.near.usage.entries,
             invalidationsSent: cluster.counters.value(.invalidationsSent),
@@ -209,7 +209,7 @@ extension CachePeer {
         case .undiscovered: reasons.append("`discovery` has not returned a result yet; see the log for the cause")
         case .foreign(let address, let reason): reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
         }
-        let needed = engine.caches.all.compactMap { $0.scheme?.votersMin }.max() ?? 0, placed = routing.placement.members.count
+        let needed = engine.caches.all.compactMap { $0.quorumSizes?.votersMin }.max() ?? 0, placed = routing.placement.members.count
         if placed > 0, placed < needed { reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)") }
         if case .running = phase, routing.myIndex != nil, engine.replicator.lease.hasLapsed {
             reasons.append("this peer is not in contact with a majority of its cluster")

@@ -14,7 +14,7 @@ extension CachePeer {
         let member = Member(record, status: .alive), me = record.id
         let view = MembershipView(me: me, members: [member], version: 1, digest: member.digestPart)
         cluster.table.publish(Routing(placement: .single(PlacementMember(id: me), digest: view.digest), me: me, view: view))
-        engine.store.adoptAll()
+        engine.store.adoptAllSlots()
         engine.replicator.lease.holdForever()
         cluster.lifecycle.enter(.alone(isRun: false))
         // A test may release the peer and keep only a cache handle, so this task runs the engine until the peer and all handles are gone.
@@ -30,7 +30,7 @@ extension CachePeer {
     }
 
     /// A closure to call after advancing the clock. It expires entries and times out loads, and returns false if the peer is gone.
-    package var clockWatcher: @Sendable () -> Bool {
+    package var clockAdvanceHandler: @Sendable () -> Bool {
         { [weak engine] in
             // Near-cache entries expire by the system clock, so clear them. `markPossiblyStale` on all slots takes 10 ms in a debug build.
             engine?.coherence.near.removeAll()

@@ -22,7 +22,7 @@ public final class CachePeer: Service, Sendable {
     let tier: Tier?
     let regions: Regions?
     let everywhereValues: EverywhereValues
-    let broadcast = EventBroadcast()
+    let eventBroadcast = EventBroadcast()
     /// Shared with the ``Everywhere`` handles, so that a peer without a network can tell whether the application still uses it.
     let usage = UsageToken()
     let metrics: PeerMetrics
@@ -83,7 +83,7 @@ public final class CachePeer: Service, Sendable {
         everywhereValues = EverywhereValues(callers: callers)
         metrics = PeerMetrics(configuration, cluster: cluster, hotKeys: engine.hotKeys)
 
-        identity = Lock(Self.identity(validated.transport, cluster, engine.makeRequestHandler(), broadcast))
+        identity = Lock(Self.identity(validated.transport, cluster, engine.makeRequestHandler(), eventBroadcast))
 
         let hosting = CacheHosting(caches: caches, links: engine.links) { [weak self] name, options, types in
             cluster.isObserver ? nil : self?.register(name, options: options, types: types, loader: nil)
@@ -94,7 +94,7 @@ public final class CachePeer: Service, Sendable {
             everywhereValues, StatusServer(callers: callers) { [weak self] in self?.statusJSON },
         ]
         plugins.forEach(engine.plugins.add)
-        metrics.reporter?.announce(statistics)
+        metrics.reporter?.createHandlers(statistics)
     }
 
     static func identity(

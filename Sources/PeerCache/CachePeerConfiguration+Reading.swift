@@ -47,7 +47,7 @@ extension CachePeerConfiguration {
         try readSecurity(from: settings)
         if let bytes = try settings.bytes("memory") { memory = .bytes(bytes) }
         if let bytes = try settings.bytes("valueMax") { limits.valueBytesMax = bytes }
-        (names.memory, names.valueBytesMax) = (settings.displayName("memory"), settings.displayName("valueMax"))
+        (settingNames.memory, settingNames.valueBytesMax) = (settings.displayName("memory"), settings.displayName("valueMax"))
         tier = settings.text("tier", isSecret: true).map { .redis($0) }
         if let address = try settings.endpoint("admin") {
             admin = .init(port: address.port, host: address.host, token: try settings.secret("adminToken", byteOrderMark: .removed))

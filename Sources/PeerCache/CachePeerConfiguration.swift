@@ -55,12 +55,12 @@ public struct CachePeerConfiguration: Sendable {
 
     /// The resource limits that protect this peer from overload.
     public var limits = Limits()
-    package var names = SettingNames()
+    package var settingNames = SettingNames()
 
     /// The name, location and weight that this peer announces to the other peers.
     public var identity = Identity()
     /// The highest protocol version that this peer announces. Tests lower it to simulate an older release.
-    var maxProtocolVersion = MemberRecord.exactTags
+    var maxProtocolVersion = MemberRecord.exactTagsVersion
 
     /// How long a call waits for a response from another peer or for this peer to start, 10 ms...60 s. Defaults to 2 s. A call that may run
     /// a loader waits longer (`CacheOptions.loadTimeout`).
@@ -128,8 +128,8 @@ public struct CachePeerConfiguration: Sendable {
     /// Says which setting determines the size limit of values, for error messages.
     func describeValueLimit(_ limit: Int) -> String {
         limit == limits.valueBytesMax
-            ? "the limit is \(limit): raise \(names.valueBytesMax) on all peers"
-            : "the limit is \(limit), an eighth of the store, which has three quarters of \(names.memory): raise \(names.memory) on all peers"
+            ? "the limit is \(limit): raise \(settingNames.valueBytesMax) on all peers"
+            : "the limit is \(limit), an eighth of the store, which has three quarters of \(settingNames.memory): raise \(settingNames.memory) on all peers"
     }
 
     /// Whether a process stores a share of the keys or only uses the caches.

@@ -110,5 +110,5 @@ extension CachePeer {
     ///
     /// Up to 1,024 events are buffered for a slow subscriber. If the buffer overflows, one ``PeerEvent/snapshot(_:)`` replaces all buffered
     /// events, and later events follow it.
-    public var events: AsyncStream<PeerEvent> { broadcast.subscribe() }
+    public var events: AsyncStream<PeerEvent> { eventBroadcast.subscribe() }
 }

@@ -17,7 +17,7 @@ package final class Engine: Sendable {
     package let loaders: TaskOwner, batches: TaskOwner
     package let hotKeys = HotKeys()
     private let tagForwarder: TagRemovalForwarder
-    private let lostOwners = LostSlotTracker()
+    private let lostSlots = LostSlotTracker()
     private let loadsMax: Int
 
     /// - Parameter memoryBytes: The peer's total memory budget, of which the near cache and the queues get fixed shares.
@@ -40,35 +40,36 @@ package final class Engine: Sendable {
         pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memoryBytes / 16)
         let copies = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
-            cluster: cluster, lease: lease, copies: copies, pendingRemovals: pendingRemovals, bytesMax: memoryBytes / 64)
-        writes = WriteTracking(copies: copies, journal: journal, gate: PlacementGate(clock: cluster.clock, caches: caches))
+            cluster: cluster, lease: lease, replication: copies, pendingRemovals: pendingRemovals, bytesMax: memoryBytes / 64)
+        writes = WriteTracking(replication: copies, journal: journal, gate: PlacementGate(clock: cluster.clock, caches: caches))
         links = CacheLinks(caches: caches, pendingRemovals: pendingRemovals)
         tagForwarder = TagRemovalForwarder(cluster: cluster, store: store, caches: caches)
         callers = RemoteCallers(cluster: cluster, caches: caches)
         updater = PlacementUpdater(
             cluster: cluster, caches: caches, replicator: replicator, coherence: coherence, writes: writes,
-            pendingRemovals: pendingRemovals, lostOwners: lostOwners, plugins: plugins)
+            pendingRemovals: pendingRemovals, lostSlots: lostSlots, plugins: plugins)
     }
 
     package func makeCache(_ definition: CacheDefinition) -> UntypedCache {
         UntypedCache(
             definition, cluster: cluster, store: store, coherence: coherence, replicator: replicator, writes: writes,
             pendingRemovals: pendingRemovals, links: links, tagForwarder: tagForwarder, loaders: loaders, loadsMax: loadsMax,
-            hotKeys: hotKeys, lostOwners: lostOwners)
+            hotKeys: hotKeys, lostSlots: lostSlots)
     }
 
     package func makeRequestHandler() -> any PeerRequestHandler {
         let removals = RemovalServer(cluster: cluster, store: store, caches: caches, callers: callers, tagForwarder: tagForwarder)
         return MessageDecoder(
             RequestServer(
-                cluster: cluster, caches: caches, callers: callers, replicator: replicator, copies: writes.copies, coherence: coherence,
+                cluster: cluster, caches: caches, callers: callers, replicator: replicator, replication: writes.replication,
+                coherence: coherence,
                 removals: removals, plugins: plugins))
     }
 
     /// Does the periodic work. Call it every 100 ms.
     package func tick() {
         coherence.tick()
-        writes.copies.tick()
+        writes.replication.tick()
         replicator.sendRecentReads()
         writes.journal.tick()
         links.activateLinks()
@@ -106,7 +107,7 @@ package final class Engine: Sendable {
 
 /// Groups the components that protect acknowledged writes while owners change or fail.
 package struct WriteTracking: Sendable {
-    package let copies: ReplicationTracker
+    package let replication: ReplicationTracker
     package let journal: WriteJournal
     package let gate: PlacementGate
     let fence = WriteFence()

@@ -92,7 +92,7 @@ package enum ReadThrough: Sendable {
 
 /// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.
 package protocol Votes: AnyObject, Sendable {
-    var scheme: QuorumScheme { get }
+    var quorumSizes: QuorumSizes { get }
     /// Whether this peer votes on a slot under a placement.
     func contains(_ slot: Slot, placement: UInt64) -> Bool
     func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder

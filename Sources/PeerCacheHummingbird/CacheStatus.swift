@@ -19,13 +19,13 @@ extension Response {
             case .evicted?, .removed?, .removedByTag?, .undecodable?, .ownerLost?, nil: "miss"
             }
         let detail = directives.requiresRefresh ? "" : reason.map { "; detail=\($0.rawValue)" } ?? ""
-        return marked("fwd=\(forward)\(detail)")
+        return addingCacheStatus("fwd=\(forward)\(detail)")
     }
 
     /// The response with a `Cache-Status` header that says that the cache was bypassed.
-    var bypassed: Response { marked("fwd=bypass") }
+    var bypassed: Response { addingCacheStatus("fwd=bypass") }
 
-    private func marked(_ text: String) -> Response {
+    private func addingCacheStatus(_ text: String) -> Response {
         var response = self
         response.headers.append(HTTPField(name: .cacheStatus, value: "PeerCache; \(text)"))
         return response

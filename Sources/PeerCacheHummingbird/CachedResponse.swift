@@ -19,12 +19,12 @@ enum CachedResponse: Sendable {
 struct Variants: Sendable {
     /// A random ID that is part of each variant's key, so that removing this record makes all variants unreachable.
     var id = UInt64.random(in: .min ... .max)
-    var names: [HTTPField.Name]
+    var headerNames: [HTTPField.Name]
 
     /// Returns the key of the variant for a request, or nil if the key is too long.
     func key(_ urlKey: String, _ request: Request, _ directives: RequestDirectives) -> String? {
         var key = "\(urlKey)\n\(String(id, radix: 36)) \(directives.scheme)"
-        for name in names {
+        for name in headerNames {
             key += "\n"
             // Distinguish an empty header from a missing one.
             if let value = request.headers[name] { key += "=\(value)" }
@@ -47,8 +47,8 @@ extension ValueCodec<CachedResponse> {
             // Older peers read only the first byte, so they decode `.tooLarge` as `.uncacheable`.
             case .tooLarge: bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
             case .varies(let variants):
-                bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.names.count))
-                for name in variants.names { try bytes.write(short: name.rawName) }
+                bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.headerNames.count))
+                for name in variants.headerNames { try bytes.write(short: name.rawName) }
             case .page(let page):
                 let policy = page.policy, staleIfError = policy.staleIfErrorMilliseconds
                 var fields = page.response.headers
@@ -76,7 +76,7 @@ extension ValueCodec<CachedResponse> {
             case 0: return bytes.readableBytes == 0 ? .uncacheable : .tooLarge
             case 1:
                 guard let (id, count) = bytes.readMultipleIntegers(as: (UInt64, UInt16).self) else { throw MalformedResponseError() }
-                return .varies(Variants(id: id, names: try (0..<count).map { _ in try bytes.readName() }))
+                return .varies(Variants(id: id, headerNames: try (0..<count).map { _ in try bytes.readFieldName() }))
             case 2: return .page(try bytes.readPage())
             default: throw MalformedResponseError()
             }
@@ -86,13 +86,13 @@ extension ValueCodec<CachedResponse> {
 extension ByteBuffer {
     fileprivate mutating func write(short text: String) throws { try writeLengthPrefixed(as: UInt16.self) { $0.writeString(text) } }
 
-    fileprivate mutating func readShort() throws -> String {
+    fileprivate mutating func readShortString() throws -> String {
         guard let slice = readLengthPrefixedSlice(as: UInt16.self) else { throw MalformedResponseError() }
         return String(buffer: slice)
     }
 
-    fileprivate mutating func readName() throws -> HTTPField.Name {
-        guard let name = HTTPField.Name(try readShort()) else { throw MalformedResponseError() }
+    fileprivate mutating func readFieldName() throws -> HTTPField.Name {
+        guard let name = HTTPField.Name(try readShortString()) else { throw MalformedResponseError() }
         return name
     }
 
@@ -104,11 +104,11 @@ extension ByteBuffer {
         else { throw MalformedResponseError() }
         let policy = CachePolicy(
             audience: audience, freshMilliseconds: fresh, staleWhileRevalidateMilliseconds: stale, staleIfErrorMilliseconds: ifError)
-        let status = HTTPResponse.Status(code: Int(code), reasonPhrase: try readShort())
+        let status = HTTPResponse.Status(code: Int(code), reasonPhrase: try readShortString())
         guard let count = readInteger(as: UInt16.self), count < UInt16.max else { throw MalformedResponseError() }
         var fields = HTTPFields()
         for _ in 0..<count {
-            let name = try readName()
+            let name = try readFieldName()
             guard let value = readLengthPrefixedSlice(as: UInt32.self) else { throw MalformedResponseError() }
             fields.append(HTTPField(name: name, lenientValue: value.readableBytesView))
         }

@@ -15,7 +15,7 @@ final class Page: Sendable {
     /// The ``RequestDirectives/scheme`` of the request that the page was made for, or nil if an earlier version of PeerCache stored it.
     let scheme: String?
     /// The entity tag, without the `W/` prefix of a weak tag.
-    let tag: Substring
+    let entityTag: Substring
     let lastModified: HTTPDate?
     /// The response with its `Age` and `Cache-Status` headers, which is rebuilt when the age in seconds changes.
     private let responseWithAge: Lock<(seconds: UInt64, response: Response)>
@@ -42,7 +42,7 @@ final class Page: Sendable {
         self.policy = policy
         self.generatedAt = generatedAt
         self.scheme = scheme
-        tag = (fields[.eTag] ?? "")[...].withoutWeakPrefix
+        entityTag = (fields[.eTag] ?? "")[...].withoutWeakPrefix
         lastModified = fields[.lastModified].flatMap(HTTPDate.init)
         responseWithAge = Lock((.max, response))
     }

@@ -52,7 +52,7 @@ struct RequestDirectives {
         guard isConditional, page.status == .ok else { return false }
         let tags = request.headers[values: .ifNoneMatch]
         guard tags.isEmpty else {
-            return tags.contains { list in list.entityTags.contains { $0 == "*" || $0.withoutWeakPrefix == page.tag } }
+            return tags.contains { list in list.entityTags.contains { $0 == "*" || $0.withoutWeakPrefix == page.entityTag } }
         }
         guard let modified = page.lastModified, let since = request.headers[.ifModifiedSince].flatMap(HTTPDate.init) else { return false }
         return modified <= since

@@ -30,7 +30,7 @@ extension ResponseCache {
                 } else {
                     cached = try await pages.getOrLoad(key) { old in
                         // Create the `Load` only on a miss, because copying its fields costs more than a cache hit.
-                        var newLoad = Load(cache: self, directives: directives, address: urlKey, variants: variants, removed: removed)
+                        var newLoad = Load(cache: self, directives: directives, urlKey: urlKey, variants: variants, removedPage: removed)
                         defer { load = newLoad }
                         return try await newLoad.run(request, replacing: old, by: handler)
                     }
@@ -38,7 +38,7 @@ extension ResponseCache {
             } catch {
                 if let result = load?.respond { return try result.get() }
                 try Task.checkCancellation()
-                if removed == nil, let old = load?.removed {
+                if removed == nil, let old = load?.removedPage {
                     removed = old
                     continue
                 }
@@ -52,7 +52,7 @@ extension ResponseCache {
             case .page(let page) where !page.matchesScheme(of: directives):
                 // The cached page is for another scheme. Store one variant per scheme from now on, so that removing the URL removes them
                 // all.
-                let byScheme = Variants(names: [])
+                let byScheme = Variants(headerNames: [])
                 guard variants == nil, let variant = byScheme.key(urlKey, request, directives),
                     (try? await pages.set(urlKey, .varies(byScheme), ttl: Self.markerTTL)) != nil
                 else { return try await handler(request) }
@@ -73,7 +73,7 @@ extension ResponseCache {
                 guard let variant = found.key(urlKey, request, directives) else { return try await handler(request) }
                 (key, variants) = (variant, found)
             case .uncacheable: return try await bypass(request, directives, key, by: handler)
-            case .tooLarge: return try await bypass(request, directives, key, isLong: true, by: handler)
+            case .tooLarge: return try await bypass(request, directives, key, assumesTooLarge: true, by: handler)
             case nil: return try await handler(request)
             }
         }
@@ -81,12 +81,12 @@ extension ResponseCache {
     }
 
     /// Calls the handler directly. If the response is cacheable, clears the URL's uncacheable marker so that the next response is cached.
-    /// - Parameter isLong: Whether to assume that a body of unknown length is too large.
+    /// - Parameter assumesTooLarge: Whether to assume that a body of unknown length is too large.
     private func bypass(
-        _ request: Request, _ directives: RequestDirectives, _ key: String, isLong: Bool = false,
+        _ request: Request, _ directives: RequestDirectives, _ key: String, assumesTooLarge: Bool = false,
         by handler: (Request) async throws -> Response
     ) async throws -> Response {
-        let response = try await handler(request).bypassed, length = response.body.contentLength ?? (isLong ? .max : 0)
+        let response = try await handler(request).bypassed, length = response.body.contentLength ?? (assumesTooLarge ? .max : 0)
         guard !directives.isHead, length <= bodyBytesMax, CachePolicy(response, to: directives, options) != nil else { return response }
         // Remove only the marker. Another request may have replaced it with a page in the meantime.
         if case .page? = try? await pages.get(key) { return response }
@@ -98,12 +98,12 @@ extension ResponseCache {
     private struct Load {
         let cache: ResponseCache
         let directives: RequestDirectives
-        let address: String
+        let urlKey: String
         /// The variants from which the key is derived, or nil if the key is the URL itself.
         let variants: Variants?
         /// A stale page that may only be served instead of an error. The page was removed from the cache before the handler ran, so that
         /// other requests wait for the new page.
-        var removed: Page?
+        var removedPage: Page?
         /// The handler's response to this particular request.
         var respond: Result<Response, any Error>?
 
@@ -114,12 +114,12 @@ extension ResponseCache {
             if case .page(let page)? = old, page.matchesScheme(of: directives) { stalePage = page }
             if let stalePage, !stalePage.isUsable(cache.now) {
                 try await cache.pages.remove(key(request))
-                removed = stalePage
+                removedPage = stalePage
                 // Give up the load without reporting a failure. `respond` then retries, now that the stale page is gone.
                 throw CancellationError()
             }
             let startedAt = cache.now
-            stalePage = stalePage ?? removed
+            stalePage = stalePage ?? removedPage
             do {
                 let response = try await handler(request.unconditional)
                 if response.status.code >= 500, let stale = serveStale(for: stalePage, request) { return stale }
@@ -134,7 +134,7 @@ extension ResponseCache {
             }
         }
 
-        private func key(_ request: Request) -> String { variants?.key(address, request, directives) ?? address }
+        private func key(_ request: Request) -> String { variants?.key(urlKey, request, directives) ?? urlKey }
 
         /// Returns a marker that sends the waiting requests straight to the handler. If `isStored` is true, later requests follow it too.
         private func uncacheableMarker(isStored: Bool = true) -> Loaded<CachedResponse> {
@@ -159,12 +159,12 @@ extension ResponseCache {
             let age = response.headers[.age].flatMap(UInt64.init).map { min($0, 1 << 40) * 1000 } ?? 0
             guard age < policy.freshMilliseconds else { return uncacheableMarker() }
             let remaining = Duration.milliseconds(policy.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
-            let shortened = jitter.shorten(remaining, hash: publicHash(address), clock: startedAt)
+            let shortened = jitter.shorten(remaining, hash: publicHash(urlKey), clock: startedAt)
             policy.freshMilliseconds = age + max(1, shortened.wholeMilliseconds)
-            if let extended = moreVariants(response) {
+            if let extended = extendedVariants(response) {
                 // This response is not cached, because it was loaded under a key that lacks the new `Vary` headers.
                 guard variants != nil else { return Loaded(.varies(extended), ttl: ResponseCache.markerTTL) }
-                try? await cache.pages.set(address, .varies(extended), ttl: ResponseCache.markerTTL)
+                try? await cache.pages.set(urlKey, .varies(extended), ttl: ResponseCache.markerTTL)
                 return uncacheableMarker(isStored: false)
             }
             guard response.body.contentLength ?? 0 <= cache.bodyBytesMax else { return uncacheableMarker() }
@@ -195,11 +195,11 @@ extension ResponseCache {
         }
 
         /// Returns new variants if the response varies on headers that the key does not include yet, and nil otherwise.
-        private func moreVariants(_ response: Response) -> Variants? {
-            let known = variants?.names ?? []
+        private func extendedVariants(_ response: Response) -> Variants? {
+            let known = variants?.headerNames ?? []
             var names = known
             for name in response.headers.vary where !names.contains(name) { names.append(name) }
-            return names.count > known.count ? Variants(names: names) : nil
+            return names.count > known.count ? Variants(headerNames: names) : nil
         }
     }
 }

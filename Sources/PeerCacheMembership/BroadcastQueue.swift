@@ -4,15 +4,17 @@ internal import PeerCacheCore
 struct BroadcastQueue: Sendable {
     struct Item: Sendable {
         var update: MemberUpdate
-        var sends = 0
+        var sendCount = 0
     }
     /// The sort key that determines the send order.
     private struct Rank: Comparable, Sendable {
-        var sends: Int
+        var sendCount: Int
         var priority: Int
         var id: PeerID
 
-        static func < (left: Rank, right: Rank) -> Bool { (left.sends, left.priority, left.id) < (right.sends, right.priority, right.id) }
+        static func < (left: Rank, right: Rank) -> Bool {
+            (left.sendCount, left.priority, left.id) < (right.sendCount, right.priority, right.id)
+        }
     }
     private var items = SortedMap<PeerID, Item>()
     private var order = SortedMap<Rank, Bool>()
@@ -54,15 +56,15 @@ struct BroadcastQueue: Sendable {
             updates.append(update)
             if remainingBytes <= 0 || updates.count >= countMax { break }
         }
-        for rank in chosen { count(rank, receivers, sendsMax) }
+        for rank in chosen { recordSends(rank, receivers, sendsMax) }
         return updates
     }
 
-    private mutating func count(_ rank: Rank, _ receivers: Int, _ sendsMax: Int) {
+    private mutating func recordSends(_ rank: Rank, _ receivers: Int, _ sendsMax: Int) {
         order[rank] = nil
         guard var item = items[rank.id] else { return }
-        item.sends += receivers
-        if item.sends >= sendsMax {
+        item.sendCount += receivers
+        if item.sendCount >= sendsMax {
             items[rank.id] = nil
         } else {
             items[rank.id] = item
@@ -78,6 +80,6 @@ struct BroadcastQueue: Sendable {
             case .leaving, .left: 2
             case .alive: 3
             }
-        return Rank(sends: item.sends, priority: priority, id: item.update.id)
+        return Rank(sendCount: item.sendCount, priority: priority, id: item.update.id)
     }
 }

@@ -17,14 +17,14 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// The probe period, 10 ms...1 min. One member is probed per period.
     package var period: Duration = .seconds(1)
     /// The offsets into the period at which direct pings are sent, ascending and starting at 0. At most 16.
-    package var pingsAt: [Duration] = [.zero, .milliseconds(100), .milliseconds(200)]
+    package var pingOffsets: [Duration] = [.zero, .milliseconds(100), .milliseconds(200)]
     /// The offset into the period at which indirect probes and new connection attempts start.
-    package var relaysAt: Duration = .milliseconds(300)
+    package var indirectProbeOffset: Duration = .milliseconds(300)
     /// The number of members that are asked for an indirect probe, 0...16.
-    package var relays = 3
+    package var indirectProbeCount = 3
     /// How long a member that relays an indirect probe waits for the target's response before it sends a `nack`.
     package var nackAfter: Duration = .milliseconds(500)
-    /// The interval and the maximum number (0...16) of new connection attempts that a probe makes from `relaysAt` on.
+    /// The interval and the maximum number (0...16) of new connection attempts that a probe makes from `indirectProbeOffset` on.
     package var freshDialEvery: Duration = .milliseconds(100)
     package var freshDialsMax = 7
 
@@ -52,9 +52,9 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     package var gossipEvery: Duration = .milliseconds(200)
     /// The number of members that each gossip round is sent to, 1...64.
-    package var gossipMembers = 3
-    /// Each update is sent `sendsFactor * ceil(log10(N + 1))` times, where `N` is the cluster size. The range is 1...100.
-    package var sendsFactor = 4
+    package var gossipFanout = 3
+    /// Each update is sent `retransmitFactor * ceil(log10(N + 1))` times, where `N` is the cluster size. The range is 1...100.
+    package var retransmitFactor = 4
     /// The byte limits for the updates in a probe message, and in a gossip round to one member. Each is 256 bytes...32 KiB.
     package var piggybackBytesMax = 1_200
     package var roundBytesMax = 8_192
@@ -64,7 +64,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// The interval between full syncs with a random member, with 10 % jitter.
     package var syncEvery: Duration = .seconds(30)
     /// A full sync also starts when a message arrives after this long without contact with any member.
-    package var contactGap: Duration = .seconds(5)
+    package var resyncAfterSilence: Duration = .seconds(5)
     /// The maximum size of the table, including departed members, 2...65,536. It also limits the members listed in one message.
     package var membersMax = 4_096
     /// The table keeps `max(departedMax, 4 * N)` departed members, where `N` is the number of present members. The oldest are purged first.
@@ -82,9 +82,9 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var crashVoteDialTimeout: Duration = .milliseconds(250)
     /// The number of consecutive rejected connection attempts that a watcher needs before it votes, 2...100.
     package var rejectionsMin = 3
-    /// The minimum time between a watcher's first and last rejected dial before it votes. A cluster of two uses `rejectionSpanOfTwo`.
+    /// The minimum time between a watcher's first and last rejected dial before it votes. A cluster of two uses `twoMemberRejectionSpan`.
     package var rejectionSpan: Duration = .milliseconds(500)
-    package var rejectionSpanOfTwo: Duration = .seconds(1)
+    package var twoMemberRejectionSpan: Duration = .seconds(1)
     package var voteValidFor: Duration = .seconds(2)
     /// How long new crash votes on a member are blocked after a peer has objected that the member is alive.
     package var objectionCooldown: Duration = .seconds(30)
@@ -119,10 +119,10 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// Whether discovery is expected to list this peer's own address once it has caught up with newly started peers.
     package var expectsOwnAddressInDiscovery = false
     /// How long a peer searches for others before it assumes that there are none, even if some discovered addresses are still untried.
-    package var searchMax: Duration = .seconds(10)
+    package var searchTimeout: Duration = .seconds(10)
     /// How long a discovery result that omits this peer is treated as possibly stale. CoreDNS caches responses for 30 s, and a node-local
     /// cache adds another 5 s.
-    package var unlistedMax: Duration = .seconds(40)
+    package var staleDiscoveryTimeout: Duration = .seconds(40)
     /// How long to wait before redialling an address at which something other than a compatible peer responded.
     package var foreignCooldown: Duration = .seconds(60)
     /// The minimum interval between two warnings about the same problem.
@@ -148,8 +148,8 @@ extension GossipConfiguration {
         self.init()
         guard profile == .fast else { return }
         period = .milliseconds(500)
-        pingsAt = [.zero, .milliseconds(70), .milliseconds(140)]
-        relaysAt = .milliseconds(200)
+        pingOffsets = [.zero, .milliseconds(70), .milliseconds(140)]
+        indirectProbeOffset = .milliseconds(200)
         nackAfter = .milliseconds(220)
         freshDialEvery = .milliseconds(50)
         freshDialsMax = 6

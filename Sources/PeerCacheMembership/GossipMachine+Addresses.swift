@@ -13,7 +13,7 @@ extension GossipMachine {
     private static let unlistedRetryFor = Duration.seconds(3_600)
     /// For this long after a member's death, dead members are redialled every second.
     private static let recentDeathWindow = Duration.seconds(10)
-    private static let dialBacks = 2
+    private static let dialBacksMax = 2
 
     private func hasWarned(_ warning: Warning) -> Bool { warnings[warning].map { now - $0 < configuration.warningEvery } ?? false }
 
@@ -42,7 +42,7 @@ extension GossipMachine {
     /// Dials the other members that advertise `peer`'s address, because `peer`'s record alone does not prove that it has replaced them.
     mutating func verifyAddressOwners(_ address: PeerAddress, _ peer: PeerID) {
         for member in members.values where member.record.address == address && member.status.isPresent {
-            if member.record.id != peer, member.record.id != me.id { dialFresh(member.record.id) }
+            if member.record.id != peer, member.record.id != me.id { dialAdditional(member.record.id) }
         }
     }
 
@@ -67,8 +67,8 @@ extension GossipMachine {
         guard let member = members[peer], member.status.isPresent, member.record.address == address, let link = links[peer],
             !link.open.isEmpty
         else { return }
-        if link.dialBacks < Self.dialBacks { return dialBack(member.record) }
-        post(.unreachable(address), to: peer)
+        if link.dialBacks < Self.dialBacksMax { return dialBack(member.record) }
+        sendOrQueue(.unreachable(address), to: peer)
     }
 
     // MARK: Dead members

@@ -19,7 +19,7 @@ extension GossipMachine {
     /// Why this peer cannot yet assume that it is alone, if there is a reason. Only meaningful with discovery. O(members + addresses).
     package var bootstrapStatus: BootstrapStatus? {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
-        for (address, entry) in foreign where seeds.contains(address) && isFresh(entry) {
+        for (address, entry) in foreignAddresses where seeds.contains(address) && isRejectionRecent(entry) {
             switch entry.reason {
             case .cluster, .secret, .clock, .region, .http, .encryption, .certificate: return .foreign(address, entry.reason)
             // A version mismatch is normal during a rolling deploy, which waits for this peer to become ready.
@@ -27,7 +27,7 @@ extension GossipMachine {
             }
         }
         if hasAddressesToTry { return .searching }
-        if answeredSince == nil { return .undiscovered }
+        if discoveryRespondedAt == nil { return .undiscovered }
         return isProbablyUnlisted ? .unlisted : nil
     }
 
@@ -37,19 +37,19 @@ extension GossipMachine {
     /// discovered address has been tried, or until this peer knows a member that has run long enough to finish its own search.
     package var isSearching: Bool {
         if let bootstrapStatus { return bootstrapStatus.isSearching }
-        let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchMax.millisecondsRoundedUp))
+        let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchTimeout.millisecondsRoundedUp))
         return stage == .joined && hasAddressesToTry
             && !members.values.contains { $0.record.id != me.id && $0.status.isPresent && $0.record.started &+ searchClock < now.hlc }
     }
 
     private var hasAddressesToTry: Bool {
-        now - joinedAt < configuration.searchMax && !(hasDiscovered && seeds.values.allSatisfy { $0.isKnown || $0.isTried })
+        now - joinedAt < configuration.searchTimeout && !(hasDiscovered && seeds.values.allSatisfy { $0.isKnown || $0.isTried })
     }
 
     /// Whether discovery has responded but its result may still be stale.
     var isProbablyUnlisted: Bool {
-        guard let since = answeredSince else { return false }
-        return mayBeUnlisted && now - since < configuration.unlistedMax
+        guard let since = discoveryRespondedAt else { return false }
+        return mayBeUnlisted && now - since < configuration.staleDiscoveryTimeout
     }
 
     /// Whether the discovery result may have been cached before this peer started. Name servers cache both positive and negative responses.
@@ -61,5 +61,7 @@ extension GossipMachine {
     }
 
     /// Whether the address was dialled recently enough for its rejection reason to be current.
-    private func isFresh(_ entry: ForeignAddress) -> Bool { entry.retryAt + (configuration.dialTimeout + configuration.dialTimeout) > now }
+    private func isRejectionRecent(_ entry: ForeignAddress) -> Bool {
+        entry.retryAt + (configuration.dialTimeout + configuration.dialTimeout) > now
+    }
 }

@@ -20,7 +20,7 @@ extension GossipMachine {
         case .advertise(let address):
             updateRecord { $0.address = address }
             seedsChanged = true
-        case .sync(let peer): exchange(with: peer)
+        case .sync(let peer): requestSync(with: peer)
         case .connect(let peer): dialSoon(peer)
         case .stopped: stop()
         }

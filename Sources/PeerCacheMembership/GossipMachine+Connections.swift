@@ -9,7 +9,7 @@ extension GossipMachine {
     private static let stuckAfter = Duration.milliseconds(300)
 
     /// Handles a completed handshake on a dialled or accepted connection.
-    mutating func established(_ id: ConnectionID, _ record: MemberRecord) {
+    mutating func handleEstablished(_ id: ConnectionID, _ record: MemberRecord) {
         let dial = dials[id], peer = record.id
         if let dial {
             endDial(id, dial)
@@ -17,7 +17,7 @@ extension GossipMachine {
         }
         guard connections[id] == nil else { return }
         if peer.originTag == me.id.originTag {
-            postpone(dial, atLeast: Self.pauseAfterGoodbye)
+            postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
             return handleDuplicateIdentity(record, on: id)
         }
         if let dial { challengeOtherMembers(peer, at: dial.address) }
@@ -25,7 +25,7 @@ extension GossipMachine {
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
             // The record was rejected. If another member has the same origin tag, send its record so that the remote peer picks a new ID.
-            postpone(dial, atLeast: Self.pauseAfterGoodbye)
+            postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
             if let existing = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
                 send(.updates(placement: digest, [MemberUpdate(existing, withRecord: true)]), to: peer, on: id)
             }
@@ -33,18 +33,18 @@ extension GossipMachine {
         }
         if member.status == .left {
             // An ID that has left cannot rejoin. Send the peer its `left` entry so that it generates a new ID.
-            postpone(dial, atLeast: Self.pauseAfterGoodbye)
+            postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
             return effects.append(.close(id, .replaced))
         }
         let isFirst = add(id, of: peer)
-        if !hadContact { contactAt = now }
+        if !hadContact { firstContactAt = now }
         sendInitialMessages(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
         // Different records at one incarnation mean that two processes have used this ID. Send the remote peer the record we know.
         if member.record.incarnation == record.incarnation, !member.record.hasSameContents(as: record) || member.record.hlc != record.hlc {
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
         }
-        closeDuplicates(of: peer, newest: id, replacesStuck: dial.map { if case .fresh = $0.target { true } else { false } } ?? false)
+        closeDuplicates(of: peer, newest: id, replacesStuck: dial.map { if case .additional = $0.target { true } else { false } } ?? false)
         if dial == nil {
             verifyAddressOwners(record.address, peer)
             if isFirst, isNewcomer { dialBack(record) }
@@ -55,7 +55,7 @@ extension GossipMachine {
     private mutating func add(_ id: ConnectionID, of peer: PeerID) -> Bool {
         var link = links[peer] ?? newLink()
         let isFirst = link.open.isEmpty
-        link.open.append(Link.Open(id: id, lastReceivedAt: now))
+        link.open.append(Link.Connection(id: id, lastReceivedAt: now))
         link.lastReceivedAt = now
         link.backoff = configuration.backoffMin
         link.dialAt = nil
@@ -84,13 +84,13 @@ extension GossipMachine {
         if isFirst, !Self.isInbound(id) { sendDigest(to: peer) }
     }
 
-    mutating func ended(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
+    mutating func handleClosed(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         dropSyncs(on: id)
-        guard let peer = connections[id], var link = links[peer] else { return endedByUs(id, outcome) }
+        guard let peer = connections[id], var link = links[peer] else { return handleLocalClose(id, outcome) }
         connections[id] = nil
         link.open.removeAll { $0.id == id }
         links[peer] = link
-        if case .closedByPeer(.clockSkew) = outcome, let member = members[peer] { refusedForClock(by: member) }
+        if case .closedByPeer(.clockSkew) = outcome, let member = members[peer] { handleClockSkewClose(by: member) }
         guard let member = members[peer], member.status.isPresent else {
             if link.open.isEmpty { links[peer] = nil }
             return
@@ -113,8 +113,9 @@ extension GossipMachine {
     }
 
     /// Handles the end of a connection that this peer closed. A `leaving` goodbye still counts, because both sides may close at once.
-    private mutating func endedByUs(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
-        guard case .closedByPeer(.leaving) = outcome, let peer = closed.last(where: { $0.id == id })?.peer, let member = members[peer],
+    private mutating func handleLocalClose(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
+        guard case .closedByPeer(.leaving) = outcome, let peer = recentlyClosed.last(where: { $0.id == id })?.peer,
+            let member = members[peer],
             member.status.isPresent
         else { return }
         declareLeft(member)
@@ -124,10 +125,10 @@ extension GossipMachine {
     private mutating func backoffAfterProtocolError(of peer: PeerID) -> Duration {
         let longest = configuration.foreignCooldown
         return links.change(peer) { link in
-            let isRepeated = link.faultAt.map { now - $0 < longest * 2 } ?? false
-            link.faultPause = isRepeated ? min(longest, link.faultPause * 2) : Self.pauseAfterGoodbye
-            link.faultAt = now
-            return link.faultPause
+            let isRepeated = link.protocolErrorAt.map { now - $0 < longest * 2 } ?? false
+            link.protocolErrorBackoff = isRepeated ? min(longest, link.protocolErrorBackoff * 2) : Self.pauseAfterGoodbye
+            link.protocolErrorAt = now
+            return link.protocolErrorBackoff
         } ?? Self.pauseAfterGoodbye
     }
 
@@ -147,7 +148,7 @@ extension GossipMachine {
     /// duplicates that it dialled, so that both ends agree. If `replacesStuck` is set, `newest` first replaces any stuck connections.
     private mutating func closeDuplicates(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
-        var retained: [Link.Open] = []
+        var retained: [Link.Connection] = []
         for connection in open {
             if replacesStuck, connection.id != newest, isStuck(connection) {
                 close(connection.id, of: peer, .replaced)
@@ -168,18 +169,18 @@ extension GossipMachine {
         for connection in remaining.dropLast(Link.openMax) { close(connection.id, of: peer, .replaced) }
     }
 
-    private func isStuck(_ connection: Link.Open) -> Bool { connection.unansweredPingAt.map { now - $0 >= Self.stuckAfter } ?? false }
+    private func isStuck(_ connection: Link.Connection) -> Bool { connection.unansweredPingAt.map { now - $0 >= Self.stuckAfter } ?? false }
 
     mutating func close(_ id: ConnectionID, of peer: PeerID, _ goodbye: Goodbye) {
         links.change(peer) { $0.open.removeAll { $0.id == id } }
         connections[id] = nil
-        if closed.count >= Self.closedMax { closed.removeFirst() }
-        closed.append((id, peer))
+        if recentlyClosed.count >= Self.closedMax { recentlyClosed.removeFirst() }
+        recentlyClosed.append((id, peer))
         effects.append(.close(id, goodbye))
     }
 
     /// Returns the connection to send on. It prefers connections that are not stuck, and then the one that most recently received a frame.
-    func preferred(_ link: Link) -> ConnectionID? {
+    func preferredConnection(_ link: Link) -> ConnectionID? {
         if link.open.count <= 1 { return link.open.first?.id }
         return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.lastReceivedAt < $1.lastReceivedAt }?.id
     }

@@ -11,7 +11,7 @@ extension GossipMachine {
         /// The sequence number of this vote's pings. They go to the member, and to three other members to check this peer's connectivity.
         var sequence: UInt64
         /// Whether this peer is one of the member's watchers, which must dial it and may vote.
-        var isWatched: Bool
+        var isWatcher: Bool
         var firstRejection: Instant?
         var rejections = 0
         /// Whether this peer has sent or received an accusation in this crash vote.
@@ -42,35 +42,35 @@ extension GossipMachine {
         sequence &+= 1
         let isWatched = watchers(of: peer).contains(me.id)
         let new = CrashVote(
-            incarnation: member.record.incarnation, openedAt: now, generation: nextGeneration(), sequence: sequence, isWatched: isWatched)
+            incarnation: member.record.incarnation, openedAt: now, generation: nextGeneration(), sequence: sequence, isWatcher: isWatched)
         crashVotes[peer] = new
         trace(.caseOpened(peer))
         let request = GossipMessage.ping(sequence: new.sequence, placement: digest, updates: [])
         for open in links[peer]?.open ?? [] { send(request, to: peer, on: open.id) }
-        after(Self.crashVoteTimeout, .crashVoteExpiry(peer, generation: new.generation))
+        schedule(Self.crashVoteTimeout, .crashVoteExpiry(peer, generation: new.generation))
         guard isWatched else { return true }
-        for other in randomMembers(Self.selfCheckMembers, except: crashVotes.keys) { post(request, to: other) }
-        after(random.duration(upTo: configuration.redialJitter), .crashVoteDial(peer, generation: new.generation))
+        for other in randomMembers(Self.selfCheckMembers, except: crashVotes.keys) { sendOrQueue(request, to: other) }
+        schedule(random.duration(upTo: configuration.redialJitter), .crashVoteDial(peer, generation: new.generation))
         return true
     }
 
     mutating func dialForCrashVote(_ peer: PeerID, _ generation: UInt64) {
         guard let current = crashVotes[peer], current.generation == generation, let member = members[peer], canDial(member.record.address)
         else { return }
-        after(configuration.crashVoteDialInterval, .crashVoteDial(peer, generation: generation))
+        schedule(configuration.crashVoteDialInterval, .crashVoteDial(peer, generation: generation))
         guard dials.count < configuration.dialsMax else { return }
-        startDial(to: member.record.address, .evidence(peer), expecting: peer, limit: configuration.crashVoteDialTimeout)
+        startDial(to: member.record.address, .crashVote(peer), expecting: peer, limit: configuration.crashVoteDialTimeout)
     }
 
     // MARK: Evidence
 
     /// Records that a dial to the member was refused, or that another cluster responded at its address.
-    mutating func rejected(_ peer: PeerID) {
+    mutating func recordRejectedDial(_ peer: PeerID) {
         guard let member = members[peer], member.status.isPlaced, openCrashVote(about: member) else { return }
         let isFirst = crashVotes.change(peer) { current in
             current.rejections += 1
             if current.firstRejection == nil { current.firstRejection = now }
-            return current.isWatched && current.rejections == 1
+            return current.isWatcher && current.rejections == 1
         }
         if isFirst == true {
             crashVotes.change(peer) { $0.isAnnounced = true }
@@ -132,13 +132,13 @@ extension GossipMachine {
 
     private mutating func sendToWatchers(_ step: Accusation.Step, about peer: PeerID, _ incarnation: UInt32) {
         let message = GossipMessage.accusation(Accusation(step, peer, incarnation: incarnation))
-        for watcher in watchers(of: peer) where watcher != me.id { post(message, to: watcher) }
+        for watcher in watchers(of: peer) where watcher != me.id { sendOrQueue(message, to: watcher) }
     }
 
     /// Casts this peer's vote if it has enough evidence, and then counts the votes.
     private mutating func vote(about peer: PeerID) {
-        guard let current = crashVotes[peer], current.isWatched, let first = current.firstRejection else { return }
-        let requiredSpan = memberCount <= 2 ? configuration.rejectionSpanOfTwo : configuration.rejectionSpan
+        guard let current = crashVotes[peer], current.isWatcher, let first = current.firstRejection else { return }
+        let requiredSpan = memberCount <= 2 ? configuration.twoMemberRejectionSpan : configuration.rejectionSpan
         let requiredContacts = max(0, min(2, memberCount - 2))
         guard current.rejections >= configuration.rejectionsMin, now - first >= requiredSpan, current.received.count >= requiredContacts,
             healthScore <= 1, now >= votingResumesAt

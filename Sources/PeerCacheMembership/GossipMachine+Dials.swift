@@ -47,11 +47,11 @@ extension GossipMachine {
     }
 
     /// Opens an additional connection to the member. It replaces any stuck connections, and its handshake counts as a response.
-    mutating func dialFresh(_ peer: PeerID) {
+    mutating func dialAdditional(_ peer: PeerID) {
         guard configuration.freshDialsMax > 0, let member = members[peer], let link = links[peer], canDial(member.record.address),
             link.dials < Self.freshDialsInFlightMax, dials.count < configuration.dialsMax
         else { return }
-        startDial(to: member.record.address, .fresh(peer), expecting: peer, limit: configuration.dialTimeout)
+        startDial(to: member.record.address, .additional(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
     /// Returns `false` if a recent dial to the address reached this process or a peer with a skewed clock. Even this peer's own advertised
@@ -61,11 +61,11 @@ extension GossipMachine {
     }
 
     mutating func startDial(to address: PeerAddress, _ target: Dial.Target, expecting peer: PeerID?, limit: Duration) {
-        lastDial += 1
-        dials[lastDial] = Dial(address: address, target: target, startedAt: now)
+        lastDialID += 1
+        dials[lastDialID] = Dial(address: address, target: target, startedAt: now)
         if let member = target.member { links.change(member) { $0.dials += 1 } }
-        after(limit + Self.reportGrace, .dialOverdue(lastDial))
-        effects.append(.dial(lastDial, address, expecting: peer, limit: limit))
+        schedule(limit + Self.reportGrace, .dialOverdue(lastDialID))
+        effects.append(.dial(lastDialID, address, expecting: peer, limit: limit))
     }
 
     // MARK: Dial results
@@ -85,7 +85,7 @@ extension GossipMachine {
     /// Records which peer responded at a discovered address, and resets the address's backoff.
     mutating func recordSeedResponse(_ dial: Dial, answeredBy peer: PeerID) {
         seeds.change(dial.address) { seed in
-            seed.answered = peer
+            seed.lastResponder = peer
             seed.backoff = configuration.backoffMin
             seed.dialAt = now
             seedsChanged = true
@@ -93,7 +93,7 @@ extension GossipMachine {
     }
 
     /// Delays the next dial to a discovered address and doubles its backoff.
-    mutating func postpone(_ dial: Dial?, atLeast pause: Duration) {
+    mutating func postponeSeedDial(_ dial: Dial?, atLeast pause: Duration) {
         guard let dial, let seed = seeds[dial.address] else { return }
         let jitter = random.duration(upTo: seed.backoff / 4)
         seeds.change(dial.address) { seed in
@@ -106,7 +106,7 @@ extension GossipMachine {
     mutating func dialFailed(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         guard let dial = dials[id] else { return }
         endDial(id, dial)
-        postpone(dial, atLeast: .zero)
+        postponeSeedDial(dial, atLeast: .zero)
         var isRejection = false, cooldown: Duration?
         switch outcome {
         case .refused: isRejection = true
@@ -123,10 +123,10 @@ extension GossipMachine {
         case .candidate: dialSeeds()
         case .deadMember, .duplicate: break
         case .dialBack(let peer): dialBackFailed(peer, dial.address)
-        case .evidence(let peer): if isRejection { rejected(peer) }
-        case .member(let peer), .fresh(let peer):
+        case .crashVote(let peer): if isRejection { recordRejectedDial(peer) }
+        case .member(let peer), .additional(let peer):
             guard let link = links[peer], let member = members[peer] else { return }
-            if isRejection { rejected(peer) }
+            if isRejection { recordRejectedDial(peer) }
             guard case .member = dial.target, link.open.isEmpty, member.status.isPresent, keepsConnection(to: peer) else { return }
             let jitter = random.duration(upTo: link.backoff / 4)
             links.change(peer) { $0.backoff = min(configuration.backoffMax, Self.memberBackoffMax, $0.backoff * 2) }

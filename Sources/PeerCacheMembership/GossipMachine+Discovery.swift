@@ -18,20 +18,20 @@ extension GossipMachine {
     /// Handles a discovery result, which may be incomplete if `failed` is set. An empty result keeps the old addresses, as DNS may be down.
     mutating func discovered(_ addresses: [PeerAddress], failed: Bool) {
         if !failed { hasDiscovered = true }
-        if !hasDiscovered { answeredSince = nil } else if answeredSince == nil { answeredSince = now }
+        if !hasDiscovered { discoveryRespondedAt = nil } else if discoveryRespondedAt == nil { discoveryRespondedAt = now }
         updateSeeds(at: addresses)
         // Do not check `bootstrapStatus`, because it reports `.searching` instead of `.unlisted` while addresses are still being tried.
-        let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchMax
+        let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchTimeout
         if retriesSoon {
             resolveAt = resolveAt.map { min($0, now + random.jittered(Self.resolveEverySearching)) }
         }
     }
 
     /// Handles a lookup in which none of the names exist, which may mean that no other peer has started yet.
-    mutating func namesAreUnknown() {
-        let since = answeredSince ?? now
+    mutating func handleUnknownHostNames() {
+        let since = discoveryRespondedAt ?? now
         discovered([], failed: true)
-        answeredSince = since
+        discoveryRespondedAt = since
     }
 
     private mutating func updateSeeds(at addresses: [PeerAddress]) {
@@ -57,7 +57,7 @@ extension GossipMachine {
 
     private func makeSeed(at address: PeerAddress) -> Seed {
         let rank = publicHash("\(me.id) \(address)")
-        return Seed(dialAt: max(now, foreign[address]?.retryAt ?? now), backoff: configuration.backoffMin, rank: rank)
+        return Seed(dialAt: max(now, foreignAddresses[address]?.retryAt ?? now), backoff: configuration.backoffMin, rank: rank)
     }
 
     /// Marks the discovered addresses that belong to a present member or to this peer. O(members + candidates).
@@ -66,7 +66,7 @@ extension GossipMachine {
         var usedAddresses = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { usedAddresses.insert(member.record.address) }
         seeds.updateAll { address, seed in
-            seed.isKnown = usedAddresses.contains(address) || seed.answered.flatMap { members[$0]?.status.isPresent } ?? false
+            seed.isKnown = usedAddresses.contains(address) || seed.lastResponder.flatMap { members[$0]?.status.isPresent } ?? false
         }
     }
 
@@ -106,16 +106,16 @@ extension GossipMachine {
     mutating func handleForeignAddress(at address: PeerAddress, _ reason: ForeignReason) {
         let cooldownEnd = now + cooldown(after: reason)
         if let entry = seeds[address] { seeds[address]?.dialAt = max(entry.dialAt, cooldownEnd) }
-        if let known = foreign[address], now - known.warnedAt < configuration.warningEvery {
-            foreign.change(address) { ($0.retryAt, $0.reason) = (cooldownEnd, reason) }
+        if let known = foreignAddresses[address], now - known.warnedAt < configuration.warningEvery {
+            foreignAddresses.change(address) { ($0.retryAt, $0.reason) = (cooldownEnd, reason) }
             return
         }
-        if foreign.count >= configuration.candidatesMax {
-            foreign.removeAll { _, entry in now - entry.warnedAt >= configuration.warningEvery }
-            // `foreign` is full, so the warning's time cannot be recorded. Skip the warning, because it could not be rate-limited.
-            if foreign.count >= configuration.candidatesMax { return }
+        if foreignAddresses.count >= configuration.candidatesMax {
+            foreignAddresses.removeAll { _, entry in now - entry.warnedAt >= configuration.warningEvery }
+            // `foreignAddresses` is full, so the warning's time cannot be recorded. Skip the warning, because it could not be rate-limited.
+            if foreignAddresses.count >= configuration.candidatesMax { return }
         }
-        foreign[address] = ForeignAddress(retryAt: cooldownEnd, warnedAt: now, reason: reason)
+        foreignAddresses[address] = ForeignAddress(retryAt: cooldownEnd, warnedAt: now, reason: reason)
         emit(reason == .clock ? .clockSkew(address) : .foreignPeer(address, reason))
     }
 
@@ -125,10 +125,10 @@ extension GossipMachine {
     }
 
     /// Handles a member closing its connection because of clock skew.
-    mutating func refusedForClock(by member: Member) {
+    mutating func handleClockSkewClose(by member: Member) {
         let cooldownEnd = now + cooldown(after: .clock)
         seeds.updateAll { _, seed in
-            if seed.answered == member.record.id { seed.dialAt = max(seed.dialAt, cooldownEnd) }
+            if seed.lastResponder == member.record.id { seed.dialAt = max(seed.dialAt, cooldownEnd) }
         }
         handleForeignAddress(at: member.record.address, .clock)
     }
@@ -136,7 +136,7 @@ extension GossipMachine {
     /// Returns when an address that was rejected for clock skew may be dialled again. Every handshake would fail until then. Only clock
     /// skew suspends dials, because some other kinds of rejection are needed as evidence of a crash.
     func clockSkewCooldownEnd(of address: PeerAddress) -> Instant? {
-        guard let entry = foreign[address], entry.reason == .clock, entry.retryAt > now else { return nil }
+        guard let entry = foreignAddresses[address], entry.reason == .clock, entry.retryAt > now else { return nil }
         return entry.retryAt
     }
 }

@@ -2,7 +2,7 @@ internal import PeerCacheCore
 
 /// Spreads updates by piggybacking them on probes, in periodic gossip rounds, and immediately when a status changes.
 extension GossipMachine {
-    private static let claimsMax = 1_024
+    private static let updatesPerMessageMax = 1_024
     private static let flushMembers = 4
     private static let flushGap = Duration.milliseconds(20)
     private static let flushTokensMax = 10
@@ -12,7 +12,7 @@ extension GossipMachine {
     /// The number of placed members, including this peer. This is N in the protocol's formulas.
     var memberCount: Int { max(1, placedCount) }
 
-    private var sendsMax: Int { configuration.sendsFactor * max(1, IntegerLogarithm.base10RoundedUp(memberCount + 1)) }
+    private var sendsMax: Int { configuration.retransmitFactor * max(1, IntegerLogarithm.base10RoundedUp(memberCount + 1)) }
 
     /// Queues an update with the member's current state. Pass `withRecord` if other peers may lack its record.
     mutating func enqueueUpdate(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
@@ -24,11 +24,11 @@ extension GossipMachine {
     /// Returns the updates to piggyback on one probe message.
     mutating func takeUpdates() -> [MemberUpdate] {
         if queue.isEmpty { return [] }
-        return queue.next(bytes: configuration.piggybackBytesMax, countMax: Self.claimsMax, receivers: 1, sendsMax: sendsMax)
+        return queue.next(bytes: configuration.piggybackBytesMax, countMax: Self.updatesPerMessageMax, receivers: 1, sendsMax: sendsMax)
     }
 
     /// Sends the updates that are due and schedules the rest. Called after each input.
-    mutating func planSends() {
+    mutating func sendDueUpdates() {
         // There are no other members to send the updates to.
         if presentCount <= 1, !queue.isEmpty { queue = BroadcastQueue() }
         if queue.isEmpty {
@@ -44,7 +44,7 @@ extension GossipMachine {
         guard let due = gossipAt else { return gossipAt = now + configuration.gossipEvery }
         guard due <= now else { return }
         gossipAt = queue.isEmpty ? nil : now + configuration.gossipEvery
-        sendUpdates(to: randomMembers(configuration.gossipMembers), bytes: configuration.roundBytesMax)
+        sendUpdates(to: randomMembers(configuration.gossipFanout), bytes: configuration.roundBytesMax)
     }
 
     /// Returns the earliest time for the next flush. Flushes are at least 20 ms apart, and limited to 10 per second on average.
@@ -69,8 +69,8 @@ extension GossipMachine {
 
     private mutating func sendUpdates(to receivers: [PeerID], bytes: Int) {
         guard !receivers.isEmpty, !queue.isEmpty else { return }
-        let updates = queue.next(bytes: bytes, countMax: Self.claimsMax, receivers: receivers.count, sendsMax: sendsMax)
-        for peer in receivers { post(.updates(placement: digest, updates), to: peer) }
+        let updates = queue.next(bytes: bytes, countMax: Self.updatesPerMessageMax, receivers: receivers.count, sendsMax: sendsMax)
+        for peer in receivers { sendOrQueue(.updates(placement: digest, updates), to: peer) }
     }
 
     /// Sends the member's state to every connected peer. These sends do not count towards the update's send limit.
@@ -78,7 +78,7 @@ extension GossipMachine {
         guard let member = members[id] else { return }
         let updates = [MemberUpdate(member, withRecord: true)]
         for (peer, link) in links where peer != id {
-            if let connection = preferred(link) { send(.updates(placement: digest, updates), to: peer, on: connection) }
+            if let connection = preferredConnection(link) { send(.updates(placement: digest, updates), to: peer, on: connection) }
         }
     }
 
@@ -112,8 +112,8 @@ extension GossipMachine {
     // MARK: Sending
 
     /// Sends a message on the preferred connection. If none is open, queues the message and dials the peer.
-    mutating func post(_ message: GossipMessage, to peer: PeerID) {
-        if let link = links[peer], let connection = preferred(link) { return send(message, to: peer, on: connection) }
+    mutating func sendOrQueue(_ message: GossipMessage, to peer: PeerID) {
+        if let link = links[peer], let connection = preferredConnection(link) { return send(message, to: peer, on: connection) }
         guard members[peer]?.status.isPresent == true else { return }
         links.change(peer) { link in
             if link.waiting.count >= Link.waitingMax { link.waiting.removeFirst() }

@@ -54,7 +54,7 @@ extension GossipMachine {
     }
 
     /// Merges gossip updates and fetches any missing records. Returns `true` if an update reports this peer as suspect or dead.
-    mutating func take(_ updates: [MemberUpdate], from sender: PeerID, on connection: ConnectionID) -> Bool {
+    mutating func mergeUpdates(_ updates: [MemberUpdate], from sender: PeerID, on connection: ConnectionID) -> Bool {
         guard updates.count <= configuration.membersMax else {
             trace(.messageTooLarge(from: sender, members: updates.count))
             return false
@@ -144,7 +144,7 @@ extension GossipMachine {
         put(result, over: local)
         let accuser: UInt32 = if case .gossip(_, let accuser) = source { accuser } else { 0 }
         if result.status == .suspect, !configuration.isObserver { recordSuspicion(of: id, result.record.incarnation, by: accuser) }
-        if case .table = source, !spreadsTables { return }
+        if case .table = source, !gossipsSyncedEntries { return }
         let hasNewRecord = local?.record.hlc != result.record.hlc
         let isFirstHand = if case .firstHand = source { true } else { false }
         let isUrgent = local.map { $0.status != result.status } ?? isFirstHand
@@ -153,12 +153,12 @@ extension GossipMachine {
     }
 
     /// Whether to gossip entries received in a full sync. `false` just after joining, because the other members already know those entries.
-    private var spreadsTables: Bool { contactAt.map { now - $0 > configuration.contactGap } ?? false }
+    private var gossipsSyncedEntries: Bool { firstContactAt.map { now - $0 > configuration.resyncAfterSilence } ?? false }
 
     mutating func recordSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {
         switch links.change(id, { $0.suspicion == nil }) {
         case true?: startSuspicion(of: id, incarnation: incarnation, accuser: accuser)
-        case false?: confirm(id, by: accuser)
+        case false?: confirmSuspicion(id, by: accuser)
         case nil: break
         }
     }

@@ -2,7 +2,7 @@ internal import PeerCacheCore
 
 extension GossipMachine {
     /// The minimum interval between full syncs that are triggered by differing placements.
-    private static let compareEvery = Duration.seconds(1)
+    private static let placementSyncInterval = Duration.seconds(1)
     /// The minimum interval between reminders to a member that it has been declared dead.
     private static let deathReportInterval = Duration.milliseconds(400)
 
@@ -10,18 +10,18 @@ extension GossipMachine {
         guard recordFrame(peer, on: connection) else { return }
         switch message {
         case .ping(let sequence, let placement, let updates):
-            let isAccused = take(updates, from: peer, on: connection)
+            let isAccused = mergeUpdates(updates, from: peer, on: connection)
             var outgoing = takeUpdates()
             if isAccused { prependOwnUpdate(&outgoing) }
             send(.ack(sequence: sequence, placement: digest, updates: outgoing), to: peer, on: connection)
             comparePlacement(placement, with: peer)
         case .ack(let sequence, let placement, let updates):
             mergeAndRefute(updates, from: peer, on: connection)
-            answered(sequence, by: peer)
+            handleAck(sequence, by: peer)
             comparePlacement(placement, with: peer)
         case .nack(let sequence, let updates):
             mergeAndRefute(updates, from: peer, on: connection)
-            nacked(sequence)
+            handleNack(sequence)
         case .relay(let sequence, let target, let updates):
             mergeAndRefute(updates, from: peer, on: connection)
             relay(sequence, to: target, for: peer)
@@ -42,7 +42,9 @@ extension GossipMachine {
     /// Records that a frame arrived. Returns `false` if the frame must be dropped because the connection is closed or belongs to another
     /// peer. Frames on a connection that this peer has just closed are accepted, because the sender may not have seen the close yet.
     private mutating func recordFrame(_ peer: PeerID, on connection: ConnectionID) -> Bool {
-        guard connections[connection] == peer || closed.contains(where: { $0.id == connection && $0.peer == peer }) else { return false }
+        guard connections[connection] == peer || recentlyClosed.contains(where: { $0.id == connection && $0.peer == peer }) else {
+            return false
+        }
         let isKnown: Void? = links.change(peer) { link in
             for index in link.open.indices where link.open[index].id == connection {
                 link.open[index].lastReceivedAt = now
@@ -60,7 +62,7 @@ extension GossipMachine {
 
     /// Records contact with a member. After a long gap without any messages, starts a full sync because updates may have been missed.
     mutating func noteContact(with peer: PeerID) {
-        if let last = lastMessageAt, now - last >= configuration.contactGap { sendDigest(to: peer) }
+        if let last = lastMessageAt, now - last >= configuration.resyncAfterSilence { sendDigest(to: peer) }
         lastMessageAt = now
     }
 
@@ -74,10 +76,10 @@ extension GossipMachine {
 
     /// Starts a full sync once received placement digests have differed from ours for a second, which is too long for updates in flight.
     private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
-        guard remote != digest else { return differsSince = nil }
-        guard let since = differsSince else { return differsSince = now }
-        if now - since < Self.compareEvery { return }
-        differsSince = now
+        guard remote != digest else { return placementDiffersSince = nil }
+        guard let since = placementDiffersSince else { return placementDiffersSince = now }
+        if now - since < Self.placementSyncInterval { return }
+        placementDiffersSince = now
         sendDigest(to: peer)
     }
 
@@ -91,7 +93,7 @@ extension GossipMachine {
 
     /// Merges gossip updates, and replies with this peer's own state if an update reports this peer as suspect or dead.
     private mutating func mergeAndRefute(_ received: [MemberUpdate], from peer: PeerID, on connection: ConnectionID) {
-        guard take(received, from: peer, on: connection) else { return }
+        guard mergeUpdates(received, from: peer, on: connection) else { return }
         var updates: [MemberUpdate] = []
         prependOwnUpdate(&updates)
         send(.updates(placement: digest, updates), to: peer, on: connection)

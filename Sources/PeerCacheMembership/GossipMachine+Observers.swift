@@ -30,7 +30,7 @@ extension GossipMachine {
     // MARK: Observer side
 
     /// Keeps enough connections open and sends a digest to one connected member. Called once per period.
-    mutating func observe() {
+    mutating func pollMembers() {
         let open = links.keys.filter { links[$0]?.open.isEmpty == false && members[$0]?.status.isPresent == true }
         if open.count < configuration.observedPeers {
             for peer in randomMembers(configuration.observedPeers - open.count, except: open) { dialSoon(peer) }

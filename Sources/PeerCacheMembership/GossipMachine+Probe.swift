@@ -6,23 +6,26 @@ extension GossipMachine {
 
     /// The probe period, extended for poor local health and for a slow network.
     private var period: Duration {
-        let scaledPeriod = scaled(configuration.period), actualDelay = relaysAt, configuredDelay = scaled(configuration.relaysAt)
+        let scaledPeriod = scaled(configuration.period), actualDelay = indirectProbeOffset,
+            configuredDelay = scaled(configuration.indirectProbeOffset)
         if actualDelay <= configuredDelay { return scaledPeriod }
         return scaledPeriod * (actualDelay.nanosecondsSaturating / 1_000) / max(1, configuredDelay.nanosecondsSaturating / 1_000)
     }
 
     /// The delay before indirect probes start, which is at least three round trips.
-    private var relaysAt: Duration { max(scaled(configuration.relaysAt), .nanoseconds(min(roundTrip, 10_000_000_000) * 3)) }
+    private var indirectProbeOffset: Duration {
+        max(scaled(configuration.indirectProbeOffset), .nanoseconds(min(roundTrip, 10_000_000_000) * 3))
+    }
 
     mutating func startPeriod() {
         endProbe()
         probeAt = now + period
         runMaintenance()
-        if configuration.isObserver { return observe() }
+        if configuration.isObserver { return pollMembers() }
         guard let target = nextTarget() else { return }
         sequence &+= 1
         probe = Probe(target: target, sequence: sequence, startedAt: now, endsAt: now + period)
-        stepAt = now
+        probeStepAt = now
         stepProbe()
     }
 
@@ -34,14 +37,14 @@ extension GossipMachine {
                 probeRoundIndex += 1
                 if let member = members[target], member.status.isPresent { return target }
             }
-            probeRound = probed().shuffled(using: &random)
+            probeRound = probeTargets().shuffled(using: &random)
             probeRoundIndex = 0
         }
         return nil
     }
 
     /// Returns the members to probe: all others, or only those that this peer watches if the cluster is large.
-    private func probed() -> [PeerID] {
+    private func probeTargets() -> [PeerID] {
         if presentCount > configuration.fullMeshMax { return watchedByMe() }
         return members.values.filter { $0.status.isPresent && $0.record.id != me.id }.map(\.record.id)
     }
@@ -57,46 +60,46 @@ extension GossipMachine {
 
     /// Runs the next step of the probe. Direct pings come first, then the relays together with the first dial, and then the other dials.
     mutating func stepProbe() {
-        stepAt = nil
+        probeStepAt = nil
         guard let current = probe, !current.isAnswered, links.contains(current.target) else { return }
-        let pings = configuration.pingsAt.count
+        let pings = configuration.pingOffsets.count
         if current.step < pings {
             ping(current.target, current.sequence)
         } else {
             if current.step == pings { requestIndirectProbes() }
-            if current.step - pings < configuration.freshDialsMax { dialFresh(current.target) }
+            if current.step - pings < configuration.freshDialsMax { dialAdditional(current.target) }
         }
         probe?.step += 1
         guard let next = stepTime(current.step + 1) else { return }
         let at = current.startedAt + next
-        if at < current.endsAt { stepAt = max(at, now) }
+        if at < current.endsAt { probeStepAt = max(at, now) }
     }
 
     /// Returns the offset of a step from the start of the probe, or `nil` if there is no such step.
     private func stepTime(_ step: Int) -> Duration? {
-        let pings = configuration.pingsAt.count
-        if step < pings { return scaled(configuration.pingsAt[step]) }
+        let pings = configuration.pingOffsets.count
+        if step < pings { return scaled(configuration.pingOffsets[step]) }
         let dialIndex = step - pings
         if dialIndex > 0, dialIndex >= configuration.freshDialsMax { return nil }
-        return relaysAt + scaled(configuration.freshDialEvery) * dialIndex
+        return indirectProbeOffset + scaled(configuration.freshDialEvery) * dialIndex
     }
 
     private mutating func ping(_ target: PeerID, _ sequence: UInt64) {
-        post(.ping(sequence: sequence, placement: digest, updates: takeUpdates()), to: target)
+        sendOrQueue(.ping(sequence: sequence, placement: digest, updates: takeUpdates()), to: target)
     }
 
     private mutating func requestIndirectProbes() {
         guard let current = probe else { return }
-        let chosen = randomMembers(configuration.relays, except: [current.target]) { $0.status == .alive }
+        let chosen = randomMembers(configuration.indirectProbeCount, except: [current.target]) { $0.status == .alive }
         probe?.relays = chosen.count
-        for peer in chosen { post(.relay(sequence: current.sequence, target: current.target, updates: takeUpdates()), to: peer) }
+        for peer in chosen { sendOrQueue(.relay(sequence: current.sequence, target: current.target, updates: takeUpdates()), to: peer) }
     }
 
     /// Ends the current probe, and suspects its target if it did not respond.
     private mutating func endProbe() {
         guard let ended = probe else { return }
         probe = nil
-        stepAt = nil
+        probeStepAt = nil
         guard !ended.isAnswered, let member = members[ended.target], member.status.isPresent else { return }
         // If relays sent no nack, this peer may be slow or partitioned. A single relay is ignored, because it may itself be at fault.
         let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
@@ -109,11 +112,11 @@ extension GossipMachine {
     // MARK: Responses
 
     /// Handles an ack for this peer's own probe (direct or relayed), for a probe that it relays, or for a challenge.
-    mutating func answered(_ sequence: UInt64, by peer: PeerID) {
+    mutating func handleAck(_ sequence: UInt64, by peer: PeerID) {
         if let current = probe, current.sequence == sequence { probeSucceeded(measured: current.step == 1 && current.target == peer) }
         if let relay = relays[sequence], relay.target == peer {
             relays[sequence] = nil
-            post(.ack(sequence: relay.sequence, placement: digest, updates: takeUpdates()), to: relay.requester)
+            sendOrQueue(.ack(sequence: relay.sequence, placement: digest, updates: takeUpdates()), to: relay.requester)
         }
         if links.change(peer, { $0.suspicion?.sequence == sequence }) == true { clearSuspicion(peer) }
         handleCrashVoteAck(peer, sequence)
@@ -122,7 +125,7 @@ extension GossipMachine {
     mutating func probeSucceeded(measured: Bool) {
         guard let current = probe, !current.isAnswered else { return }
         probe?.isAnswered = true
-        stepAt = nil
+        probeStepAt = nil
         changeHealth(by: -1)
         if measured { noteRoundTrip((now - current.startedAt).nanosecondsSaturating) }
     }
@@ -138,21 +141,21 @@ extension GossipMachine {
 
     mutating func relay(_ requestSequence: UInt64, to target: PeerID, for requester: PeerID) {
         guard target != me.id, members[target]?.status.isPresent == true, relays.count < Self.relaysMax else {
-            return post(.nack(sequence: requestSequence, updates: takeUpdates()), to: requester)
+            return sendOrQueue(.nack(sequence: requestSequence, updates: takeUpdates()), to: requester)
         }
         sequence &+= 1
         relays[sequence] = Relay(requester: requester, sequence: requestSequence, target: target)
         ping(target, sequence)
-        after(configuration.nackAfter, .relayNack(sequence))
-        after(max(configuration.period, configuration.nackAfter * 2), .relayExpiry(sequence))
+        schedule(configuration.nackAfter, .relayNack(sequence))
+        schedule(max(configuration.period, configuration.nackAfter * 2), .relayExpiry(sequence))
     }
 
     mutating func sendNack(_ sequence: UInt64) {
         guard let relay = relays[sequence] else { return }
-        post(.nack(sequence: relay.sequence, updates: takeUpdates()), to: relay.requester)
+        sendOrQueue(.nack(sequence: relay.sequence, updates: takeUpdates()), to: relay.requester)
     }
 
-    mutating func nacked(_ sequence: UInt64) {
+    mutating func handleNack(_ sequence: UInt64) {
         if let current = probe, current.sequence == sequence, !current.isAnswered { probe?.nacks = min(current.relays, current.nacks + 1) }
     }
 }

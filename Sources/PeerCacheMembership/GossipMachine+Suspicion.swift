@@ -30,41 +30,41 @@ extension GossipMachine {
         // Start at the minimum timeout if there are too few members to confirm the suspicion.
         let longest = count - 2 < configuration.confirmations ? shortest : shortest * configuration.suspicionMaxFactor
         let suspicion = Suspicion(
-            incarnation: incarnation, startedAt: now, accusers: accuser == 0 ? [] : [accuser], shortest: shortest, longest: longest,
+            incarnation: incarnation, startedAt: now, accusers: accuser == 0 ? [] : [accuser], minTimeout: shortest, maxTimeout: longest,
             generation: nextGeneration())
         guard links.change(peer, { $0.suspicion = suspicion }) != nil else { return }
-        scheduleEnd(of: suspicion, about: peer)
+        scheduleTimeout(of: suspicion, about: peer)
     }
 
     /// Shortens the suspicion timeout because another peer has also found the member unresponsive.
-    mutating func confirm(_ peer: PeerID, by accuser: UInt32) {
+    mutating func confirmSuspicion(_ peer: PeerID, by accuser: UInt32) {
         guard var suspicion = links[peer]?.suspicion, case .running = suspicion.phase, accuser != 0,
             suspicion.accusers.count <= configuration.confirmations, !suspicion.accusers.contains(accuser)
         else { return }
         suspicion.accusers.append(accuser)
         links.change(peer) { $0.suspicion = suspicion }
-        scheduleEnd(of: suspicion, about: peer)
+        scheduleTimeout(of: suspicion, about: peer)
         if members[peer]?.status == .suspect { enqueueUpdate(peer, withRecord: false, accuser: accuser, urgently: false) }
     }
 
-    private mutating func scheduleEnd(of suspicion: Suspicion, about peer: PeerID) {
-        let at = max(end(of: suspicion), now)
+    private mutating func scheduleTimeout(of suspicion: Suspicion, about peer: PeerID) {
+        let at = max(deadline(of: suspicion), now)
         timers.add(.suspicion(peer, generation: suspicion.generation), at: at.nanoseconds)
     }
 
-    private func end(of suspicion: Suspicion) -> Instant {
+    private func deadline(of suspicion: Suspicion) -> Instant {
         let confirmed = max(0, suspicion.accusers.count - 1)
-        var wait = suspicion.longest
+        var wait = suspicion.maxTimeout
         if confirmed > 0, configuration.confirmations > 0 {
-            let timeoutRange = suspicion.longest - suspicion.shortest
+            let timeoutRange = suspicion.maxTimeout - suspicion.minTimeout
             wait -= timeoutRange * IntegerLogarithm.base2(confirmed + 1) / max(1, IntegerLogarithm.base2(configuration.confirmations + 1))
         }
-        return suspicion.startedAt + max(wait, suspicion.shortest)
+        return suspicion.startedAt + max(wait, suspicion.minTimeout)
     }
 
     mutating func suspicionTimedOut(_ peer: PeerID, _ generation: UInt64) {
         guard let member = members[peer], member.status.isPresent, var suspicion = links[peer]?.suspicion,
-            suspicion.generation == generation, case .running = suspicion.phase, end(of: suspicion) <= now
+            suspicion.generation == generation, case .running = suspicion.phase, deadline(of: suspicion) <= now
         else { return }
         if now < suspicionsResumeAt { return timers.add(.suspicion(peer, generation: generation), at: suspicionsResumeAt.nanoseconds) }
         suspicion.phase = .verifying(deathReport: nil)
@@ -79,43 +79,45 @@ extension GossipMachine {
         else { return }
         links.change(peer) { $0.suspicion?.periodicChallenges += 1 }
         challenge(peer)
-        after(configuration.challengeInterval, .push(peer, generation: generation))
+        schedule(configuration.challengeInterval, .periodicChallenge(peer, generation: generation))
     }
 
     private mutating func startVerifying(_ peer: PeerID, _ suspicion: Suspicion) {
         var verifying = suspicion
         verifying.generation = nextGeneration()
-        verifying.challenges = 0
+        verifying.finalChallenges = 0
         links.change(peer) { $0.suspicion = verifying }
-        verify(peer, verifying.generation)
+        sendFinalChallenge(peer, verifying.generation)
     }
 
     /// Sends the next final challenge, or declares the member dead if none are left.
-    mutating func verify(_ peer: PeerID, _ generation: UInt64) {
+    mutating func sendFinalChallenge(_ peer: PeerID, _ generation: UInt64) {
         guard let member = members[peer], member.status.isPresent, let suspicion = links[peer]?.suspicion,
             suspicion.generation == generation, case .verifying(let report) = suspicion.phase
         else { return }
-        let sentCount = suspicion.challenges
+        let sentCount = suspicion.finalChallenges
         if sentCount >= configuration.finalChallenges {
-            if now < suspicionsResumeAt { return timers.add(.challenge(peer, generation: generation), at: suspicionsResumeAt.nanoseconds) }
+            if now < suspicionsResumeAt {
+                return timers.add(.finalChallenge(peer, generation: generation), at: suspicionsResumeAt.nanoseconds)
+            }
             links.change(peer) { $0.suspicion = nil }
             guard let report else { return declareDead(member, suspicion.successor == nil ? .silent : .replaced) }
             return apply(report)
         }
-        links.change(peer) { $0.suspicion?.challenges += 1 }
+        links.change(peer) { $0.suspicion?.finalChallenges += 1 }
         challenge(peer)
         let lastChallengeOffset = configuration.finalChallengeInterval * max(0, configuration.finalChallenges - 1)
         let wait =
             sentCount + 1 < configuration.finalChallenges
             ? configuration.finalChallengeInterval : configuration.finalChallengeTimeout - lastChallengeOffset
-        after(scaled(wait), .challenge(peer, generation: generation))
+        schedule(scaled(wait), .finalChallenge(peer, generation: generation))
     }
 
     /// Sends a challenge on every open connection to the member, and dials a new one.
     private mutating func challenge(_ peer: PeerID) {
         guard let link = links[peer], let ping = makeChallenge(for: peer) else { return }
         for open in link.open { send(ping, to: peer, on: open.id) }
-        dialFresh(peer)
+        dialAdditional(peer)
     }
 
     /// Returns a ping that tells the member about its suspicion. The first challenge assigns the suspicion's sequence number.
@@ -162,7 +164,7 @@ extension GossipMachine {
 
     /// Ends the suspicion because the member responded. Its status in the table stays unchanged until its refutation arrives.
     mutating func clearSuspicion(_ peer: PeerID) {
-        if let suspicion = links[peer]?.suspicion, suspicion.isOfReplacement, let member = members[peer] {
+        if let suspicion = links[peer]?.suspicion, suspicion.isAddressReused, let member = members[peer] {
             noteConflict(of: member.record, with: suspicion.successor)
         }
         links.change(peer) { $0.suspicion = nil }

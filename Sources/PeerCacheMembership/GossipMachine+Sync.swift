@@ -10,17 +10,17 @@ extension GossipMachine {
         /// The member IDs in the batch that is in flight. The IDs that have yet to be requested are in `remaining`.
         var requested: [PeerID] = []
         var remaining: [PeerID]
-        var movedAt: Instant
+        var lastProgressAt: Instant
     }
 
     private static let sessionsMax = 2
-    private static let sessionLimit = Duration.seconds(5)
+    private static let syncTimeout = Duration.seconds(5)
     private static let batchMembersMax = 256
     private static let batchBytesMax = 32_768
     private static let summaryEntriesMax = 1_024
-    private static let ranges = 64
-    static let everyRange = [Bool](repeating: true, count: ranges)
-    private static let commandEvery = Duration.milliseconds(200)
+    private static let rangeCount = 64
+    static let everyRange = [Bool](repeating: true, count: rangeCount)
+    private static let requestedSyncInterval = Duration.milliseconds(200)
 
     var tableDigest: TableDigest { TableDigest(low: digest, high: secondDigest, cutoff: departedCutoff) }
 
@@ -32,15 +32,15 @@ extension GossipMachine {
     }
 
     /// Starts a rate-limited full sync for `Command.sync`, which the cache issues after a `notOwner` response.
-    mutating func exchange(with peer: PeerID) {
+    mutating func requestSync(with peer: PeerID) {
         guard let link = links[peer] else { return }
-        if let last = link.syncedAt, now - last < Self.commandEvery { return }
+        if let last = link.syncedAt, now - last < Self.requestedSyncInterval { return }
         sendDigest(to: peer)
     }
 
     mutating func sendDigest(to peer: PeerID) {
         guard links.change(peer, { $0.syncedAt = now }) != nil else { return }
-        post(.digest(tableDigest), to: peer)
+        sendOrQueue(.digest(tableDigest), to: peer)
     }
 
     // MARK: Comparing
@@ -67,7 +67,7 @@ extension GossipMachine {
 
     /// Returns a checksum for each ID range. The ranges are defined by the top bits of the IDs, which are random. O(members).
     private func rangeSums(_ cutoff: UInt64) -> [UInt64] {
-        var sums = [UInt64](repeating: 0, count: Self.ranges)
+        var sums = [UInt64](repeating: 0, count: Self.rangeCount)
         for member in members.values where isListed(member, cutoff) { sums[range(of: member.record.id)] &+= member.digestPart }
         return sums
     }
@@ -75,7 +75,7 @@ extension GossipMachine {
     private func range(of id: PeerID) -> Int { Int(truncatingIfNeeded: id.high >> 58) }
 
     mutating func compare(_ remote: [UInt64], _ cutoff: UInt64, with peer: PeerID, on connection: ConnectionID) {
-        guard remote.count == Self.ranges else { return }
+        guard remote.count == Self.rangeCount else { return }
         let local = rangeSums(max(cutoff, departedCutoff))
         let differing = local.indices.map { local[$0] != remote[$0] }
         if differing.contains(true) { sendSummaries(differing, max(cutoff, departedCutoff), to: peer, on: connection) }
@@ -92,7 +92,7 @@ extension GossipMachine {
             (from, entries) = (nil, [])
         }
         var position = 0
-        for range in 0..<Self.ranges {
+        for range in 0..<Self.rangeCount {
             let start = PeerID(high: UInt64(range) << 58, low: 0)
             let end = PeerID(high: UInt64(range) << 58 | (1 << 58 - 1), low: .max)
             var rangeEntries: [TableSummary.Entry] = []
@@ -167,7 +167,7 @@ extension GossipMachine {
             syncs[index].remaining += ids.prefix(max(0, configuration.membersMax - known))
             if syncs[index].requested.isEmpty { requestNextBatch(index, on: connection) }
         } else if syncs.count < Self.sessionsMax {
-            syncs.append(SyncSession(peer: peer, connection: connection, remaining: ids, movedAt: now))
+            syncs.append(SyncSession(peer: peer, connection: connection, remaining: ids, lastProgressAt: now))
             requestNextBatch(syncs.count - 1, on: connection)
         }
     }
@@ -181,7 +181,7 @@ extension GossipMachine {
         syncs[index].remaining.removeFirst(batch.count)
         syncs[index].requested = batch
         syncs[index].connection = connection
-        syncs[index].movedAt = now
+        syncs[index].lastProgressAt = now
         send(.fetch(batch), to: syncs[index].peer, on: connection)
     }
 
@@ -212,5 +212,5 @@ extension GossipMachine {
     /// Abandons the syncs on a closed connection, because their responses will never arrive.
     mutating func dropSyncs(on connection: ConnectionID) { syncs.removeAll { $0.connection == connection } }
 
-    mutating func dropOldSyncs() { syncs.removeAll { now - $0.movedAt > Self.sessionLimit } }
+    mutating func dropOldSyncs() { syncs.removeAll { now - $0.lastProgressAt > Self.syncTimeout } }
 }

@@ -6,8 +6,8 @@ extension GossipMachine {
     mutating func put(_ member: Member, over old: Member?) {
         let id = member.record.id
         members[id] = member
-        account(old, -1)
-        account(member, 1)
+        updateCounts(old, -1)
+        updateCounts(member, 1)
         tableChanged = true
         if old?.status.isPlaced == true, member.status == .dead {
             deathCount += 1
@@ -15,7 +15,7 @@ extension GossipMachine {
         }
         if old?.status == .dead, member.status.isPlaced { deaths[id] = nil }
         if old?.status.isPlaced == true, member.status == .leaving || member.status == .left { leftCount += 1 }
-        settleSuspicion(of: member)
+        endObsoleteSuspicion(of: member)
         if member.status.isPresent, old?.cause == .replaced { noteConflict(of: member.record, with: nil) }
         if let old, old.status.isPresent == member.status.isPresent {
             if old.record.address != member.record.address {
@@ -35,16 +35,16 @@ extension GossipMachine {
         }
         updateCrashVote(of: member)
         notifyReturningMember(on: member, over: old)
-        announce(member, over: old)
+        emitEvents(member, over: old)
     }
 
     /// Ends the suspicion if the member has departed or has announced a higher incarnation.
-    private mutating func settleSuspicion(of member: Member) {
+    private mutating func endObsoleteSuspicion(of member: Member) {
         let id = member.record.id
         guard let suspicion = links[id]?.suspicion else { return }
         if member.status.isPresent, member.record.incarnation <= suspicion.incarnation { return }
         links.change(id) { $0.suspicion = nil }
-        if member.status.isPresent, suspicion.isOfReplacement { noteConflict(of: member.record, with: suspicion.successor) }
+        if member.status.isPresent, suspicion.isAddressReused { noteConflict(of: member.record, with: suspicion.successor) }
     }
 
     /// Tells a returning member that it was declared dead, because a paused process may refute an older suspicion without learning of its
@@ -54,12 +54,12 @@ extension GossipMachine {
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
         let report = old.status == .dead ? MemberUpdate(old, withRecord: false) : nil
         links.change(id) { $0.deathReport = report }
-        guard let report, let link = links[id], let connection = preferred(link) else { return }
+        guard let report, let link = links[id], let connection = preferredConnection(link) else { return }
         send(.updates(placement: digest, [report]), to: id, on: connection)
     }
 
     /// Adds the member to the counts and digests if `change` is 1, or removes it if `change` is -1.
-    private mutating func account(_ member: Member?, _ change: Int) {
+    private mutating func updateCounts(_ member: Member?, _ change: Int) {
         guard let member else { return }
         if member.status.isPlaced { placedCount += change }
         if member.status == .suspect { suspectCount += change }
@@ -68,7 +68,7 @@ extension GossipMachine {
         secondDigest = change > 0 ? secondDigest &+ member.secondDigestPart : secondDigest &- member.secondDigestPart
     }
 
-    private mutating func announce(_ member: Member, over old: Member?) {
+    private mutating func emitEvents(_ member: Member, over old: Member?) {
         guard member.status.isPresent || old?.status.isPresent == true else { return }  // Changes to departed members produce no events.
         let id = member.record.id
         switch old?.status {
@@ -92,8 +92,8 @@ extension GossipMachine {
         let old = members[me.id]
         let member = Member(me, status: status, since: status == .left ? now.hlc : 0)
         members[me.id] = member
-        account(old, -1)
-        account(member, 1)
+        updateCounts(old, -1)
+        updateCounts(member, 1)
         tableChanged = true
         enqueueUpdate(me.id, withRecord: withRecord, urgently: true)
     }
@@ -136,7 +136,7 @@ extension GossipMachine {
 
     mutating func drop(_ member: Member) {
         let id = member.record.id
-        account(members[id], -1)
+        updateCounts(members[id], -1)
         members[id] = nil
         deaths[id] = nil
         crashVoteCooldowns[id] = nil
@@ -145,7 +145,7 @@ extension GossipMachine {
     }
 
     /// Purges old departed members. The cutoff advances in whole HLC hours, so that peers with slight clock skew purge the same members.
-    mutating func moveCutoff() {
+    mutating func advanceCutoff() {
         let hours = now.clusterMilliseconds / 3_600_000
         let cutoff = HybridLogicalClock.reading(atMilliseconds: (hours - min(hours, configuration.departedHours)) * 3_600_000)
         guard cutoff > departedCutoff else { return }

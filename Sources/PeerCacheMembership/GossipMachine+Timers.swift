@@ -2,13 +2,13 @@ internal import PeerCacheCore
 
 extension GossipMachine {
     /// The most timers to run in one pass, which is enough for `membersMax` members. Any others run on the next `Input.tick`.
-    private static let timersPerTurn = 100_000
+    private static let timersPerPass = 100_000
     private static let historyEvery = Duration.seconds(10)
     private static let historyMax = 7
 
     func earliestDeadline() -> Instant? {
         var earliest = Int64.max
-        for time in [probeAt, stepAt, gossipAt, flushAt, secondFlushAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
+        for time in [probeAt, probeStepAt, gossipAt, flushAt, secondFlushAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
         for time in [resolveAt, retryAt, syncAt, seedsAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
         if let time = timers.earliest { earliest = min(earliest, time) }
         return earliest == .max ? nil : Instant(nanoseconds: earliest)
@@ -26,19 +26,19 @@ extension GossipMachine {
             refreshSeeds()
             dialSeeds()
         }
-        for _ in 0..<Self.timersPerTurn {
+        for _ in 0..<Self.timersPerPass {
             guard let task = timers.popDue(at: now.nanoseconds) else { break }
             run(task)
         }
-        if isDue(stepAt) { stepProbe() }
+        if isDue(probeStepAt) { stepProbe() }
         if isDue(probeAt) { startPeriod() }
     }
 
-    private mutating func run(_ task: Task) {
+    private mutating func run(_ task: TimerAction) {
         switch task {
         case .suspicion(let peer, let generation): suspicionTimedOut(peer, generation)
-        case .push(let peer, let generation): sendPeriodicChallenge(peer, generation)
-        case .challenge(let peer, let generation): verify(peer, generation)
+        case .periodicChallenge(let peer, let generation): sendPeriodicChallenge(peer, generation)
+        case .finalChallenge(let peer, let generation): sendFinalChallenge(peer, generation)
         case .dial(let peer): dialIsDue(peer)
         case .dialOverdue(let id): dialFailed(id, .timedOut)  // An unreported dial must not count against `dialsMax` forever.
         case .relayNack(let sequence): sendNack(sequence)
@@ -48,7 +48,7 @@ extension GossipMachine {
         }
     }
 
-    mutating func after(_ duration: Duration, _ task: Task) { timers.add(task, at: (now + duration).nanoseconds) }
+    mutating func schedule(_ duration: Duration, _ task: TimerAction) { timers.add(task, at: (now + duration).nanoseconds) }
 
     mutating func nextGeneration() -> UInt64 {
         generation &+= 1
@@ -66,7 +66,7 @@ extension GossipMachine {
         changeHealth(by: 1)
         timers.delayAll(by: lateness.nanosecondsSaturating)
         probeAt = probeAt.map { $0 + lateness }
-        stepAt = stepAt.map { $0 + lateness }
+        probeStepAt = probeStepAt.map { $0 + lateness }
         if var current = probe {
             current.startedAt = current.startedAt + lateness
             current.endsAt = current.endsAt + lateness
@@ -91,20 +91,20 @@ extension GossipMachine {
 
     mutating func runMaintenance() {
         if configuration.isObserver { return dropOldSyncs() }
-        moveCutoff()
+        advanceCutoff()
         refreshWatched()
-        if idleAt.map({ $0 <= now }) ?? true {
-            idleAt = now + Self.historyEvery
+        if idleCheckAt.map({ $0 <= now }) ?? true {
+            idleCheckAt = now + Self.historyEvery
             closeIdle()
         }
         dropOldSyncs()
-        noteIsolation()
+        detectIsolation()
         crashVoteCooldowns.removeAll { _, until in until <= now }
     }
 
     /// Emits `isolated` if more than half of the peers that were members a minute ago are now suspect or dead. Restarts, including this
     /// peer's, are not counted. No event is emitted if new members made up for the losses, even if they later left gracefully.
-    private mutating func noteIsolation() {
+    private mutating func detectIsolation() {
         // A leaving peer is no longer part of `placedCount`.
         let others = placedCount - (stage == .leaving ? 0 : 1)
         if historyAt.map({ $0 <= now }) ?? true {

@@ -45,9 +45,9 @@ package struct GossipMachine: Sendable {
     /// The peer at the other end of each open connection.
     var connections = SortedMap<ConnectionID, PeerID>()
     /// The connections that this peer closed recently, oldest first.
-    var closed: [(id: ConnectionID, peer: PeerID)] = []
+    var recentlyClosed: [(id: ConnectionID, peer: PeerID)] = []
     var dials = SortedMap<ConnectionID, Dial>()
-    var lastDial: ConnectionID = 0
+    var lastDialID: ConnectionID = 0
     /// A FIFO queue of the members that are waiting to be dialled because `dialsMax` dials are in flight.
     var dialQueue: [PeerID] = []
 
@@ -74,14 +74,14 @@ package struct GossipMachine: Sendable {
     var isUrgent = false
 
     var seeds = SortedMap<PeerAddress, Seed>()
-    var foreign = SortedMap<PeerAddress, ForeignAddress>()
+    var foreignAddresses = SortedMap<PeerAddress, ForeignAddress>()
     /// The addresses at which a dial reached this process, and when each may be dialled again. At most `ownAddressesMax` entries.
     var ownAddresses = SortedMap<PeerAddress, Instant>()
-    var hadContact: Bool { contactAt != nil }
+    var hadContact: Bool { firstContactAt != nil }
     /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
     /// When discovery first responded, even if only to say that the DNS names do not exist. A later lookup failure resets it.
-    var answeredSince: Instant?
+    var discoveryRespondedAt: Instant?
     var joinedAt = Instant.zero
     /// On an observer, the time at which each known member was first missing from a summary.
     var unlisted = SortedMap<PeerID, Instant>()
@@ -92,7 +92,7 @@ package struct GossipMachine: Sendable {
 
     // The deadlines of the recurring tasks. `nil` means that the task is not scheduled.
     var probeAt: Instant?
-    var stepAt: Instant?
+    var probeStepAt: Instant?
     var gossipAt: Instant?
     var flushAt: Instant?
     var secondFlushAt: Instant?
@@ -100,21 +100,21 @@ package struct GossipMachine: Sendable {
     var retryAt: Instant?
     var syncAt: Instant?
     var seedsAt: Instant?
-    var timers = TimerQueue<Task>()
+    var timers = TimerQueue<TimerAction>()
     var generation: UInt64 = 0
     var slowRetryAt = Instant.zero
     var retries: UInt64 = 0
     /// After this process was paused and may have missed updates, it waits until this time before declaring unresponsive members dead.
     var suspicionsResumeAt = Instant.zero
     var votingResumesAt = Instant.zero
-    var contactAt: Instant?
+    var firstContactAt: Instant?
     var isIsolated = false
     var placedHistory: [MemberCountSample] = []
     var historyAt: Instant?
     var lastMessageAt: Instant?
-    var idleAt: Instant?
+    var idleCheckAt: Instant?
     /// The time since which every placement digest received has differed from the local one.
-    var differsSince: Instant?
+    var placementDiffersSince: Instant?
 
     // The state of the input being handled: its time, its effects, and the work to do before `handle` returns.
     var now = Instant.zero
@@ -126,7 +126,7 @@ package struct GossipMachine: Sendable {
     var duplicateCheckedAt: Instant?
 
     static let ownAddressesMax = 64
-    private static let roundsPerTurn = 8
+    private static let passesPerInput = 8
 
     /// - Parameters:
     ///   - me: This peer's record, with an incarnation of at least 1 and an ID generated for this start.
@@ -165,12 +165,12 @@ package struct GossipMachine: Sendable {
         beginInput(at: now)
         switch input {
         case .message(let message, let peer, let connection): receive(message, from: peer, on: connection)
-        case .connection(let id, .established(let record)): established(id, record)
-        case .connection(let id, let outcome): if dials.contains(id) { dialFailed(id, outcome) } else { ended(id, outcome) }
+        case .connection(let id, .established(let record)): handleEstablished(id, record)
+        case .connection(let id, let outcome): if dials.contains(id) { dialFailed(id, outcome) } else { handleClosed(id, outcome) }
         case .observer(let observer, let message, let connection): answer(message, of: observer, on: connection)
         case .clockSkew(let address): handleForeignAddress(at: address, .clock)
         case .discovered(let addresses, let failed): discovered(addresses, failed: failed)
-        case .nameUnknown: namesAreUnknown()
+        case .nameUnknown: handleUnknownHostNames()
         case .command(let command): perform(command)
         case .tick: break
         }
@@ -188,11 +188,11 @@ package struct GossipMachine: Sendable {
 
     private mutating func finishInput() {
         // A task can make more work due immediately, such as a dial for a message. This settles within two or three rounds.
-        for _ in 0..<Self.roundsPerTurn {
+        for _ in 0..<Self.passesPerInput {
             runTimers()
             if stage == .stopped { return nextDeadline = nil }
             commitTableChanges()
-            planSends()
+            sendDueUpdates()
             nextDeadline = earliestDeadline()
             guard let nextDeadline, nextDeadline <= now else { return }
         }

@@ -5,7 +5,7 @@ extension GossipMachine {
 
     /// This peer's local state for another member. It is kept while the member is present or has an open connection.
     struct Link: Sendable {
-        struct Open: Sendable {
+        struct Connection: Sendable {
             var id: ConnectionID
             /// When the last frame arrived, or when the handshake finished if none has.
             var lastReceivedAt: Instant
@@ -13,7 +13,7 @@ extension GossipMachine {
             var unansweredPingAt: Instant?
         }
         /// The open connections, oldest first. There are at most `Link.openMax`.
-        var open: [Open] = []
+        var open: [Connection] = []
         /// The time of the last frame or handshake on any connection. Initially, the time at which the member became known.
         var lastReceivedAt: Instant
         /// The time of the next dial, if one is scheduled.
@@ -33,8 +33,8 @@ extension GossipMachine {
         /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
         /// When a connection last ended with a protocol error, and the reconnect delay that followed.
-        var faultAt: Instant?
-        var faultPause: Duration = .zero
+        var protocolErrorAt: Instant?
+        var protocolErrorBackoff: Duration = .zero
 
         static let openMax = 4
         static let waitingMax = 4
@@ -54,8 +54,8 @@ extension GossipMachine {
         /// The origin tags of the peers that found the member unresponsive, in order of arrival. At most `confirmations` + 1.
         var accusers: [UInt32] = []
         /// The bounds of the timeout. Both are zero if the suspicion starts with the final challenges.
-        var shortest = Duration.zero
-        var longest = Duration.zero
+        var minTimeout = Duration.zero
+        var maxTimeout = Duration.zero
         /// Distinguishes this suspicion's timers from those of an earlier suspicion or phase.
         var generation: UInt64 = 0
         /// The sequence number of the challenges.
@@ -67,10 +67,10 @@ extension GossipMachine {
         /// The number of challenges sent while the timeout is running. Only a peer that suspects the member itself sends them.
         var periodicChallenges = 0
         /// The number of final challenges sent.
-        var challenges = 0
+        var finalChallenges = 0
 
         /// Whether this peer, or the peer that reported the member dead, found a different peer responding at the member's address.
-        var isOfReplacement: Bool {
+        var isAddressReused: Bool {
             if case .verifying(let report?) = phase { return report.cause == .replaced }
             return successor != nil
         }
@@ -102,9 +102,9 @@ extension GossipMachine {
             /// Opens a regular connection to a member.
             case member(PeerID)
             /// Tests whether a member responds. The new connection replaces stuck ones.
-            case fresh(PeerID)
+            case additional(PeerID)
             /// Collects evidence for a crash vote.
-            case evidence(PeerID)
+            case crashVote(PeerID)
             case candidate, deadMember
             /// Checks a process that may have this peer's origin tag.
             case duplicate
@@ -113,7 +113,7 @@ extension GossipMachine {
 
             var member: PeerID? {
                 switch self {
-                case .member(let peer), .fresh(let peer), .evidence(let peer), .dialBack(let peer): peer
+                case .member(let peer), .additional(let peer), .crashVote(let peer), .dialBack(let peer): peer
                 case .candidate, .deadMember, .duplicate: nil
                 }
             }
@@ -133,7 +133,7 @@ extension GossipMachine {
         /// Whether at least one dial to the address has finished.
         var isTried = false
         /// The last peer that responded at this address. Comparing addresses is not enough, because discovery may return host names.
-        var answered: PeerID?
+        var lastResponder: PeerID?
         /// Whether the address belongs to a present member or to this peer. Derived from the table.
         var isKnown = false
     }
@@ -146,10 +146,10 @@ extension GossipMachine {
     }
 
     /// The action to run when a timer in `timers` fires.
-    enum Task: Sendable {
+    enum TimerAction: Sendable {
         case suspicion(PeerID, generation: UInt64)
-        case push(PeerID, generation: UInt64)
-        case challenge(PeerID, generation: UInt64)
+        case periodicChallenge(PeerID, generation: UInt64)
+        case finalChallenge(PeerID, generation: UInt64)
         case dial(PeerID)
         case dialOverdue(ConnectionID)
         case relayNack(UInt64)

@@ -19,11 +19,11 @@ package struct MemberRecord: Hashable, Sendable {
     package var metadata: [UInt8] = []
     /// The range of supported protocol versions. Version 2 has the same frames as version 1, but also looks up secret keys by their hashes.
     package var versionLow: UInt16 = 1
-    package var versionHigh = exactTags
+    package var versionHigh = exactTagsVersion
     /// The first protocol version that looks up secret keys by their hashes.
-    package static let hashesSecretKeys: UInt16 = 2
+    package static let hashedSecretKeysVersion: UInt16 = 2
     /// The first protocol version with 64-bit tags and the `removeTags` request.
-    package static let exactTags: UInt16 = 3
+    package static let exactTagsVersion: UInt16 = 3
     /// The HLC reading at which the peer last changed the record's contents. A refutation does not change it, so two records with the same
     /// reading differ at most in their incarnation.
     package var hlc: UInt64 = 0

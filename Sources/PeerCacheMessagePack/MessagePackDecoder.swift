@@ -35,7 +35,7 @@ final class MessagePackDecoder: Decoder {
 
     func singleValueContainer() -> any SingleValueDecodingContainer { self }
 
-    fileprivate func at(_ offset: Int, _ key: any CodingKey) -> MessagePackDecoder {
+    fileprivate func child(_ offset: Int, _ key: any CodingKey) -> MessagePackDecoder {
         MessagePackDecoder(source, at: offset, parent: self, key: key)
     }
 
@@ -136,15 +136,15 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
 /// An index of a map's keys and the offsets of their values.
 private struct MessagePackEntries {
     /// The number of keys from which lookups use a hash table instead of a linear search, because the sender controls the map's size.
-    private static let listMax = 24
+    private static let hashingThreshold = 24
 
     private(set) var all: [(name: Range<Int>, value: Int)] = []
     private var byName: [String: Int] = [:]  // Never iterated, so its order does not matter.
 
     mutating func add(_ name: Range<Int>, _ value: Int, _ source: MessagePackSource) {
         all.append((name, value))
-        if all.count == Self.listMax { for entry in all { index(entry, source) } }
-        if all.count > Self.listMax { index((name, value), source) }
+        if all.count == Self.hashingThreshold { for entry in all { index(entry, source) } }
+        if all.count > Self.hashingThreshold { index((name, value), source) }
     }
 
     private mutating func index(_ entry: (name: Range<Int>, value: Int), _ source: MessagePackSource) {
@@ -152,7 +152,7 @@ private struct MessagePackEntries {
     }
 
     func value(of key: String, _ source: MessagePackSource) -> Int? {
-        if all.count >= Self.listMax { return byName[key] }
+        if all.count >= Self.hashingThreshold { return byName[key] }
         var key = key
         return key.withUTF8 { key in all.first { $0.name.count == key.count && source.binary($0.name).elementsEqual(key) }?.value }
     }
@@ -170,7 +170,7 @@ private struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
         guard let offset = entries.value(of: key.stringValue, decoder.source) else {
             throw DecodingError.keyNotFound(key, .init(codingPath: codingPath, debugDescription: "no value for \"\(key.stringValue)\""))
         }
-        return decoder.at(offset, key)
+        return decoder.child(offset, key)
     }
 
     func decodeNil(forKey key: Key) throws -> Bool { try value(key).decodeNil() }
@@ -198,7 +198,7 @@ private struct MessagePackElements: UnkeyedDecodingContainer {
     var isAtEnd: Bool { currentIndex >= count ?? 0 }
 
     private mutating func next<Output>(_ type: Any.Type, _ body: (MessagePackDecoder) throws -> Output) throws -> Output {
-        let element = decoder.at(offset, MessagePackKey(intValue: currentIndex))
+        let element = decoder.child(offset, MessagePackKey(intValue: currentIndex))
         guard !isAtEnd else {
             throw DecodingError.valueNotFound(
                 type, .init(codingPath: element.codingPath, debugDescription: "The array has no more elements."))
@@ -210,7 +210,7 @@ private struct MessagePackElements: UnkeyedDecodingContainer {
     }
 
     mutating func decodeNil() throws -> Bool {
-        guard !isAtEnd, decoder.at(offset, MessagePackKey(intValue: currentIndex)).decodeNil() else { return false }
+        guard !isAtEnd, decoder.child(offset, MessagePackKey(intValue: currentIndex)).decodeNil() else { return false }
         return try next(Any?.self) { _ in true }
     }
     mutating func decode(_ type: Bool.Type) throws -> Bool { try next(type) { try $0.decode(type) } }

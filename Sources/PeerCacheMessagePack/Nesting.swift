@@ -51,13 +51,13 @@ private struct NestingEncoder: Encoder {
     func singleValueContainer() -> any SingleValueEncodingContainer { Elements(inside: inside(isContainer: false)) }
 
     func visit<Value: Encodable>(_ value: Value) throws {
-        if Self.isPlain(Value.self) { return }
+        if Self.isLeaf(Value.self) { return }
         try nesting.check()
         try value.encode(to: self)
     }
 
     /// Whether a type is a leaf that needs no depth check. The most common types are tested first.
-    private static func isPlain(_ type: Any.Type) -> Bool {
+    private static func isLeaf(_ type: Any.Type) -> Bool {
         type == String.self || type == Int.self || type == Double.self || type == Bool.self || type == Date.self || type == UInt8.self
             || type == Data.self || type == URL.self || type == Decimal.self || type == Int64.self || type == Int32.self
             || type == Float.self || type == UInt.self || type == UInt64.self || type == UInt32.self || type == UInt16.self

@@ -9,9 +9,9 @@ struct NearShard {
     private static let stateOffset = 128 + (MemoryLayout<NearLock.Storage>.size + 15) & ~15
     static let stride = (stateOffset + MemoryLayout<State>.size + 127) & ~127
     /// After this many second chances, CLOCK ignores reference bits, so that an insertion does not scan the whole shard.
-    private static let chancesMax = 64
+    private static let secondChancesMax = 64
     /// A new entry is rejected once the CLOCK hand has skipped this many records that are used more often than the new key.
-    private static let hotterVictimsMax = 8
+    private static let skippedVictimsMax = 8
 
     /// The state that the shard's lock protects.
     struct State {
@@ -26,7 +26,7 @@ struct NearShard {
     /// The invalidation watermark of a hash range. It holds the highest invalidated stamp and the number of invalidations.
     struct Watermark {
         var stamp = Stamp.zero
-        var raises: UInt32 = 0
+        var invalidationCount: UInt32 = 0
     }
 
     private let base: UnsafeMutableRawPointer
@@ -99,7 +99,7 @@ struct NearShard {
 
     func raiseWatermark(range: Int, to stamp: Stamp) {
         let index = range & (state.pointee.watermarks.count - 1)
-        state.pointee.watermarks[index].raises &+= 1
+        state.pointee.watermarks[index].invalidationCount &+= 1
         state.pointee.watermarks[index].stamp = max(state.pointee.watermarks[index].stamp, stamp)
     }
 
@@ -108,7 +108,7 @@ struct NearShard {
     }
 
     /// Counts a use of a key and returns an estimate of its recent uses.
-    func use(hash: UInt64) -> UInt8 {
+    func recordUse(hash: UInt64) -> UInt8 {
         state.pointee.sketch.add(hash)
         return state.pointee.sketch.estimate(hash)
     }
@@ -136,7 +136,7 @@ struct NearShard {
         let removed = record(position)
         withWriteSection {
             table.redirect(removed.tag, from: position, to: nil)
-            fill(position)
+            fillGap(position)
         }
         out.records.append(removed)
     }
@@ -145,7 +145,7 @@ struct NearShard {
 
     /// Evicts one record with the CLOCK algorithm. A record is skipped if it was hit since the hand last passed it, or if it is used more
     /// often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
-    func evict(forUse frequency: UInt8, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Eviction {
+    func evict(forFrequency frequency: UInt8, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Eviction {
         guard count > 0 else { return .empty }
         var chances = 0, skippedVictims = 0
         while true {
@@ -153,7 +153,7 @@ struct NearShard {
             let position = state.pointee.hand, record = record(position)
             state.pointee.hand += 1
             if isCurrent(record) {
-                if table.referenceBits[position].load(ordering: .relaxed) != 0, chances < Self.chancesMax {
+                if table.referenceBits[position].load(ordering: .relaxed) != 0, chances < Self.secondChancesMax {
                     table.referenceBits[position].store(0, ordering: .relaxed)
                     state.pointee.sketch.add(record.hash)
                     chances += 1
@@ -161,7 +161,7 @@ struct NearShard {
                 }
                 if state.pointee.sketch.estimate(record.hash) > frequency {
                     skippedVictims += 1
-                    if skippedVictims >= Self.hotterVictimsMax { return .notAdmitted }
+                    if skippedVictims >= Self.skippedVictimsMax { return .notAdmitted }
                     continue
                 }
             }
@@ -204,18 +204,18 @@ struct NearShard {
     }
 
     /// Moves the last record into the vacated `position`. Call this only inside a write section, or before the table is published.
-    private func fill(_ position: Int) {
+    private func fillGap(_ position: Int) {
         state.pointee.count -= 1
         guard position != count else { return }
         let last = record(count)
         table.redirect(last.tag, from: count, to: position)
-        table.put(last, at: position, marked: table.referenceBits[count].load(ordering: .relaxed))
+        table.put(last, at: position, referenceBit: table.referenceBits[count].load(ordering: .relaxed))
     }
 
     private func grow(out: inout NearRetired) {
         let old = table, larger = NearTable(slotCount: old.slotCount * 2)
         for position in 0..<count {
-            larger.put(record(position), at: position, marked: old.referenceBits[position].load(ordering: .relaxed))
+            larger.put(record(position), at: position, referenceBit: old.referenceBits[position].load(ordering: .relaxed))
         }
         out.tables.append(old)
         withWriteSection {
@@ -223,7 +223,7 @@ struct NearShard {
             // Iterate backwards, so that the last record already has an index slot when it is moved into a gap.
             for position in (0..<count).reversed() where !table.place(record(position).tag, position: position) {
                 out.records.append(record(position))
-                fill(position)
+                fillGap(position)
             }
         }
         state.pointee.sketch.grow(toRecords: larger.recordsMax)

@@ -53,7 +53,7 @@ extension NearStore {
             switch attempt {
             case .done(let insertion): return insertion
             case .needsRoom(let frequency):
-                guard evictElsewhere(forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out) else { return .notStored }
+                guard evictFromAnyShard(forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out) else { return .notStored }
             }
         }
         return .notStored
@@ -67,15 +67,17 @@ extension NearStore {
         shard.lock.lock()
         defer { shard.lock.unlock() }
         let watermark = shard.watermark(range: watermarkIndex(of: key.hash))
-        guard token?.raises == watermark.raises || stamp >= watermark.stamp, stamp.clock > clearWatermark(key.cache),
+        guard token?.invalidationCount == watermark.invalidationCount || stamp >= watermark.stamp, stamp.clock > clearWatermark(key.cache),
             token.map({ UInt64($0.epoch) == epoch(of: key.hash, in: key.cache) }) ?? true
         else { return .done(.superseded) }
         if let position = shard.position(hash: key.hash, cache: key.cache, key: key.bytes) {
             guard stamp >= shard.record(position).stamp else { return .done(.superseded) }
             remove(position, from: shard, out: &out)
         }
-        guard expires > nowMilliseconds, key.bytes.count <= NearRecord.keyBytesMax, isAllowed(charge) else { return .done(.notStored) }
-        let recentUses = isFirst ? shard.use(hash: key.hash) : shard.estimate(hash: key.hash)
+        guard expires > nowMilliseconds, key.bytes.count <= NearRecord.keyBytesMax, isWithinEntryLimit(charge) else {
+            return .done(.notStored)
+        }
+        let recentUses = isFirst ? shard.recordUse(hash: key.hash) : shard.estimate(hash: key.hash)
         let frequency = isWrite ? .max : recentUses
         for _ in 0..<Self.evictionsPerLock {
             if reserve(charge) {
@@ -88,7 +90,7 @@ extension NearStore {
                 return .done(.stored)
             }
             guard hasAtLeastAverageCount(shard) else { break }
-            switch evict(from: shard, forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out) {
+            switch evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out) {
             case .evicted: continue
             case .notAdmitted: return .done(.notStored)
             case .empty: return .needsRoom(frequency: frequency)
@@ -99,7 +101,7 @@ extension NearStore {
 
     /// A snapshot of a key's invalidation state. An insertion uses it to detect invalidations that happened while a request was in flight.
     package struct Token: Sendable, Hashable {
-        fileprivate let raises: UInt32
+        fileprivate let invalidationCount: UInt32
         fileprivate let epoch: UInt16
     }
 
@@ -109,7 +111,9 @@ extension NearStore {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
-        return Token(raises: shard.watermark(range: watermarkIndex(of: hash)).raises, epoch: UInt16(epoch(of: hash, in: cache)))
+        return Token(
+            invalidationCount: shard.watermark(range: watermarkIndex(of: hash)).invalidationCount, epoch: UInt16(epoch(of: hash, in: cache))
+        )
     }
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
@@ -151,7 +155,7 @@ extension NearStore {
     private static let evictionsPerLock = 64
 
     /// Returns whether an entry costs at most `costMax / 8`. This cap keeps one insertion from emptying the store.
-    private func isAllowed(_ charge: Int) -> Bool { charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0 }
+    private func isWithinEntryLimit(_ charge: Int) -> Bool { charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0 }
 
     /// Reserves capacity for one entry under both limits, or reserves nothing. The limits are never exceeded, even briefly.
     private func reserve(_ charge: Int) -> Bool {
@@ -185,20 +189,20 @@ extension NearStore {
 
     /// Evicts one entry. The caller must hold the shard's lock.
     private func evict(
-        from shard: NearShard, forUse frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired
+        from shard: NearShard, forFrequency frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired
     ) -> NearShard.Eviction {
-        let eviction = shard.evict(forUse: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
+        let eviction = shard.evict(forFrequency: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
         if eviction == .evicted, let evicted = out.records.last { releaseCapacity(evicted) }
         return eviction
     }
 
     /// Evicts one entry from the next non-empty shard, round-robin. Returns `false` if all shards are empty or the victims are used more
     /// often than the new entry. The caller must not hold any shard's lock.
-    private func evictElsewhere(forUse frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired) -> Bool {
+    private func evictFromAnyShard(forFrequency frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired) -> Bool {
         for _ in 0..<shardCount {
             let shard = shard(at: nextVictimShard.wrappingAdd(1, ordering: .relaxed).oldValue & (shardCount - 1))
             shard.lock.lock()
-            let eviction = evict(from: shard, forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out)
+            let eviction = evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out)
             shard.lock.unlock()
             if eviction != .empty { return eviction == .evicted }
         }
@@ -223,21 +227,21 @@ extension NearStore {
     /// - Parameter mayWait: Whether the caller may block briefly. Pass `false` on an event loop.
     func retire(_ retired: NearRetired, mayWait: Bool = true) {
         if !retired.isEmpty {
-            self.retired.withLock { $0.append((readers.now, retired)) }
+            self.retired.withLock { $0.append((readers.currentEpoch, retired)) }
             retiredCost.add(retired.cost, ordering: .relaxed)
             isRetiredEmpty.store(false, ordering: .relaxed)
         }
         if isRetiredEmpty.load(ordering: .relaxed) { return }
-        collect()
+        reclaim()
         var waits = 0
         while mayWait, waits < Self.waitsMax, retiredCost.load(ordering: .relaxed) > limits.costMax / Self.retiredCostDivisor {
             waits += 1
             NearLock.yield()
-            collect()
+            reclaim()
         }
     }
 
-    private func collect() {
+    private func reclaim() {
         let free = self.retired.withLock { pending in
             guard !pending.isEmpty else { return [NearRetired]() }
             let oldest = readers.advance()

@@ -92,7 +92,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     // MARK: Reading
 
-    /// An entry that a lookup found. It is valid until ``leave(_:line:)``, which the caller must call promptly.
+    /// An entry that a lookup found. It is valid until ``leave(_:readerSlot:)``, which the caller must call promptly.
     package struct Hit {
         package let object: UnsafeRawPointer
         /// The expiry in milliseconds on the monotonic clock.
@@ -100,10 +100,10 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         /// The clock of the entry's stamp.
         package let clock: UInt64
         /// The cache line that marks this read as active, or `nil` if the lookup took the lock and retained the object instead.
-        package let line: NearReaders.Line?
+        package let readerSlot: NearReaders.ReaderSlot?
     }
 
-    /// Finds a key's entry and keeps its object alive until ``leave(_:line:)``. Returns `nil` if the key has no valid entry.
+    /// Finds a key's entry and keeps its object alive until ``leave(_:readerSlot:)``. Returns `nil` if the key has no valid entry.
     /// - Parameters:
     ///   - hash: The key's hash under its cache's secret.
     ///   - cache: The cache index. Equal keys in different caches are separate entries.
@@ -111,7 +111,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// - Complexity: O(1), with at most 64 probes and no allocation. It falls back to the lock if writers interrupt three attempts.
     @inline(__always)
     package func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> Hit? {
-        guard let line = readers.enter() else { return enterByLock(hash, cache, key, nowMilliseconds) }
+        guard let line = readers.enter() else { return enterWithLock(hash, cache, key, nowMilliseconds) }
         let shard = shard(of: hash)
         for _ in 0..<3 {
             switch shard.lookUp(hash: hash, cache: cache, key: key) {
@@ -125,7 +125,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
                 }
                 // Load first, because a store on every hit would invalidate the cache line for all other readers.
                 if referenceBit.pointee.load(ordering: .relaxed) == 0 { referenceBit.pointee.store(1, ordering: .relaxed) }
-                return Hit(object: object, expires: expires, clock: clock, line: line)
+                return Hit(object: object, expires: expires, clock: clock, readerSlot: line)
             case .missing:
                 readers.leave(line)
                 return nil
@@ -133,23 +133,23 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
             }
         }
         readers.leave(line)
-        return enterByLock(hash, cache, key, nowMilliseconds)
+        return enterWithLock(hash, cache, key, nowMilliseconds)
     }
 
     @inline(never)
-    private func enterByLock(_ hash: UInt64, _ cache: UInt16, _ key: UnsafeRawBufferPointer, _ nowMilliseconds: UInt64) -> Hit? {
+    private func enterWithLock(_ hash: UInt64, _ cache: UInt16, _ key: UnsafeRawBufferPointer, _ nowMilliseconds: UInt64) -> Hit? {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
         guard let position = shard.position(hash: hash, cache: cache, key: key) else { return nil }
         let record = shard.record(position)
         guard isCurrent(record, nowMilliseconds: nowMilliseconds), let object = record.object?.retain() else { return nil }
-        return Hit(object: UnsafeRawPointer(object.toOpaque()), expires: record.expires, clock: record.clock, line: nil)
+        return Hit(object: UnsafeRawPointer(object.toOpaque()), expires: record.expires, clock: record.clock, readerSlot: nil)
     }
 
     @inline(__always)
-    package func leave(_ object: UnsafeRawPointer, line: NearReaders.Line?) {
-        if let line { readers.leave(line) } else { Unmanaged<AnyObject>.fromOpaque(object).release() }
+    package func leave(_ object: UnsafeRawPointer, readerSlot: NearReaders.ReaderSlot?) {
+        if let readerSlot { readers.leave(readerSlot) } else { Unmanaged<AnyObject>.fromOpaque(object).release() }
     }
 
     /// Takes ownership of a reference to an external object, and releases the reference once no reader in ``readers`` can see the object.
@@ -159,7 +159,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     package func object(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> AnyObject? {
         guard let hit = enter(hash: hash, cache: cache, key: key, nowMilliseconds: nowMilliseconds) else { return nil }
         let object = Unmanaged<AnyObject>.fromOpaque(hit.object).retain()
-        leave(hit.object, line: hit.line)
+        leave(hit.object, readerSlot: hit.readerSlot)
         return object.takeRetainedValue()
     }
 

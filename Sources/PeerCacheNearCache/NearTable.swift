@@ -55,17 +55,17 @@ struct NearTable {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 8))).assumingMemoryBound(to: Atomic<UInt8>.self)
     }
 
-    func put(_ record: NearRecord, at position: Int, marked: UInt8 = 0) {
+    func put(_ record: NearRecord, at position: Int, referenceBit: UInt8 = 0) {
         let words = self.record(position)
         for index in 0..<NearRecord.wordCount { words[index].store(record.words[index], ordering: .relaxed) }
-        referenceBits[position].store(marked, ordering: .relaxed)
+        referenceBits[position].store(referenceBit, ordering: .relaxed)
     }
 
     // MARK: Looking up
 
     enum LookupResult {
         /// The key was found. `lifetime` is the record's word 2, which has its epoch and expiry.
-        case found(position: Int, object: UInt64, lifetime: UInt64, clock: UInt64, mark: UnsafeMutablePointer<Atomic<UInt8>>)
+        case found(position: Int, object: UInt64, lifetime: UInt64, clock: UInt64, referenceBit: UnsafeMutablePointer<Atomic<UInt8>>)
         case missing
         /// A writer changed the table during the lookup.
         case interrupted
@@ -92,7 +92,8 @@ struct NearTable {
                     // Validate the read before dereferencing the key's address.
                     guard isUnchanged() else { return .interrupted }
                     if packedKey.isEqual(tail) {
-                        return .found(position: position, object: object, lifetime: lifetime, clock: clock, mark: referenceBits + position)
+                        return .found(
+                            position: position, object: object, lifetime: lifetime, clock: clock, referenceBit: referenceBits + position)
                     }
                 }
             }

@@ -136,8 +136,8 @@ final class QuorumCall: Sendable {
     private func action(_ write: inout QuorumWrite, _ content: Content) -> Action {
         switch write.next() {
         case .query(let voters): return .query(voters)
-        case .mint(let stamp):
-            write.minted(cluster.mint(above: stamp))
+        case .makeStamp(let stamp):
+            write.setStamp(cluster.makeStamp(above: stamp))
             return .again
         case .write(let stamp): return .store(stamp, content, to: Array(voters.indices))
         case .wait: return .wait
@@ -203,7 +203,7 @@ final class QuorumCall: Sendable {
             return handleStoreResponse(voter, stamp, strict.vote(content, to: key, stamp: stamp, placement: placement))
         }
         cluster.counters.add(.copiesSent)
-        let message = cache.message(.quorumStore(strict.scheme, placement: placement, stamp), key: key.bytes, content: content)
+        let message = cache.message(.quorumStore(strict.quorumSizes, placement: placement, stamp), key: key.bytes, content: content)
         if content.large != nil { return store(large: message, stamp, at: voter) }
         call(voter, message, deadline: deadline) { [self] in handleStoreResponse(voter, stamp, $0.status) }
     }
@@ -223,7 +223,7 @@ final class QuorumCall: Sendable {
     }
 
     private func read(_ value: Request.WantedValue) -> Message {
-        cache.message(.quorumRead(strict.scheme, placement: placement, value: value), key: key.bytes)
+        cache.message(.quorumRead(strict.quorumSizes, placement: placement, value: value), key: key.bytes)
     }
 
     /// Sends a small request without starting a task.

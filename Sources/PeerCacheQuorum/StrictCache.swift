@@ -7,14 +7,14 @@ struct StrictCache: Consistency, KeyHolder {
     /// The slots on which this peer votes.
     let votes: VoteTable
     var cluster: Cluster { cache.cluster }
-    var scheme: QuorumScheme { votes.scheme }
+    var quorumSizes: QuorumSizes { votes.quorumSizes }
 
     // MARK: Attempts
 
     private static let minBackoff = Duration.milliseconds(5), maxBackoff = Duration.milliseconds(100)
 
     private func voters(of hash: UInt64, _ routing: Routing) -> [PeerID] {
-        let voterIDs = routing.replicas(hash, copies: scheme.copies)
+        let voterIDs = routing.replicas(hash, copies: quorumSizes.copies)
         return voterIDs.contains(cluster.me) ? [cluster.me] + voterIDs.filter { $0 != cluster.me } : voterIDs
     }
 
@@ -28,7 +28,7 @@ struct StrictCache: Consistency, KeyHolder {
         while true {
             let routing = cluster.routing, voters = voters(of: hash, routing)
             if cluster.isObserver { await cluster.connectIfNeeded(voters) }
-            if voters.count >= scheme.votersMin, let result = try await attempt(routing, voters) { return result }
+            if voters.count >= quorumSizes.votersMin, let result = try await attempt(routing, voters) { return result }
             guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
             // Back off to give the peers time to agree on the voters.
             try await ClusterClock.sleep(for: backoff)
@@ -39,14 +39,14 @@ struct StrictCache: Consistency, KeyHolder {
     private func noQuorum(to operation: String) -> EngineError {
         EngineError(
             .quorumUnavailable,
-            "Cache \"\(cache.name)\": too few of the key's \(scheme.copies) voters are reachable for a \(operation) quorum. Nothing was changed."
+            "Cache \"\(cache.name)\": too few of the key's \(quorumSizes.copies) voters are reachable for a \(operation) quorum. Nothing was changed."
         )
     }
 
     // MARK: Reads
 
     func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
-        guard let (outcome, _) = try await readByQuorum(key, answersMin: scheme.readFrom) else {
+        guard let (outcome, _) = try await readByQuorum(key, responsesMin: quorumSizes.readFrom) else {
             cache.history.record(key.hash, .absent, .ownerLost)
             if cache.loader != nil || callerCanLoad { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) }
             throw noQuorum(to: "read")
@@ -122,20 +122,20 @@ struct StrictCache: Consistency, KeyHolder {
     func readMany(_ keys: KeyList) async throws -> [BatchResult] { Array(repeating: .unresolved, count: keys.count) }
 
     /// Always returns `false`, because a single voter may have missed a write.
-    func isLocalCopyUsable(_ hash: UInt64) -> Bool { false }
+    func isLocalReplicaUsable(_ hash: UInt64) -> Bool { false }
 
     func readCached(_ key: HashedKey) async throws -> FoundValue? {
-        guard let (outcome, _) = try await readByQuorum(key, answersMin: scheme.readFrom) else { throw noQuorum(to: "read") }
+        guard let (outcome, _) = try await readByQuorum(key, responsesMin: quorumSizes.readFrom) else { throw noQuorum(to: "read") }
         return if case .hit(let found) = outcome { found } else { nil }
     }
 
     /// Reads a key, retrying until a quorum has responded.
-    /// - Parameter answersMin: The number of voters that must respond before the read can report a miss.
+    /// - Parameter responsesMin: The number of voters that must respond before the read can report a miss.
     /// - Returns: `nil` if no quorum was reached before the deadline.
-    private func readByQuorum(_ key: HashedKey, answersMin: Int) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
+    private func readByQuorum(_ key: HashedKey, responsesMin: Int) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
         let deadline = quorumDeadline
         return try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters in
-            let read = QuorumRead(scheme, voters: voters.count, responsesMin: answersMin)
+            let read = QuorumRead(quorumSizes, voters: voters.count, responsesMin: responsesMin)
             let outcome = await QuorumCall(self, key, .read(read), voters: voters, placement: routing.digest, deadline: deadline).run()
             return switch outcome {
             case .hit, .miss: (outcome, routing.digest)
@@ -154,10 +154,10 @@ struct StrictCache: Consistency, KeyHolder {
         do {
             for _ in 0..<5 {
                 // This read also announces the lease to the voters, because every frame carries this peer's clock, which is past the lease.
-                guard let (outcome, placement) = try await readByQuorum(key, answersMin: scheme.leaseQuorum) else { break }
+                guard let (outcome, placement) = try await readByQuorum(key, responsesMin: quorumSizes.leaseQuorum) else { break }
                 switch outcome {
                 case .hit(let found) where found.stamp > lease.replaced: return .value(LoadedValue(found))
-                case .miss(let highest) where highest >= stamp: stamp = cluster.mint(above: highest)
+                case .miss(let highest) where highest >= stamp: stamp = cluster.makeStamp(above: highest)
                 default:
                     return await cache.loadFromSource(key, lease: lease.stamp, storedAs: stamp) {
                         newest(key, outcome)
@@ -183,7 +183,7 @@ struct StrictCache: Consistency, KeyHolder {
     private func fill(_ content: Content, to key: HashedKey, _ lease: Stamp, placement: UInt64) async -> Bool {
         let routing = cluster.routing, voters = voters(of: key.hash, routing)
         guard routing.digest == placement else { return false }
-        let write = QuorumWrite(scheme, voters: voters.count, stamp: lease)
+        let write = QuorumWrite(quorumSizes, voters: voters.count, stamp: lease)
         let outcome = await QuorumCall(
             self, key, .write(write, content), voters: voters, placement: placement, deadline: quorumDeadline
         ).run()
@@ -199,7 +199,7 @@ struct StrictCache: Consistency, KeyHolder {
         let deadline = quorumDeadline
         var firstStamp: Stamp?
         let stored = try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
-            let write = QuorumWrite(scheme, voters: voters.count, stamp: firstStamp)
+            let write = QuorumWrite(quorumSizes, voters: voters.count, stamp: firstStamp)
             let outcome = await QuorumCall(
                 self, key, .write(write, content), voters: voters, placement: routing.digest, deadline: deadline
             ).run()
@@ -208,7 +208,7 @@ struct StrictCache: Consistency, KeyHolder {
             case .dropped:
                 throw EngineError(
                     .indeterminate,
-                    "Cache \"\(cache.name)\": fewer than \(scheme.ackedBy) voters stored the value (memory is full, the value expired, or "
+                    "Cache \"\(cache.name)\": fewer than \(quorumSizes.ackedBy) voters stored the value (memory is full, the value expired, or "
                         + "the cache is not registered there). Reads may return the new value, the previous one, or a miss.")
             case .noQuorum(let stamp): firstStamp = stamp ?? firstStamp
             case .cancelled: throw CancellationError()
@@ -223,7 +223,7 @@ struct StrictCache: Consistency, KeyHolder {
         if firstStamp == nil { throw noQuorum(to: "write") }
         throw EngineError(
             .indeterminate,
-            "Fewer than \(scheme.ackedBy) voters acknowledged the write in time. It may take effect now, later or never.")
+            "Fewer than \(quorumSizes.ackedBy) voters acknowledged the write in time. It may take effect now, later or never.")
     }
 
     /// Always throws, because voters cannot detect a conflicting write between an update's quorum read and its quorum write.
@@ -263,7 +263,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     /// Applies a stamped write to the local store, and invalidates the near-cache entry.
     func store(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
-        defer { cache.dropNear(key, below: cache.nearLimit(key.hash, stamp)) }
+        defer { cache.dropNear(key, below: cache.nearInvalidationStamp(key.hash, stamp)) }
         return cache.apply(content, to: key, stamp: stamp)
     }
 }

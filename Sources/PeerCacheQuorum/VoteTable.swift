@@ -3,11 +3,11 @@ package import PeerCacheEngine
 /// The slots on which this peer votes for the strict caches of one scheme. The ``VoterDriver`` publishes them, and requests read them
 /// without a lock.
 package final class VoteTable: Votes {
-    package let scheme: QuorumScheme
+    package let quorumSizes: QuorumSizes
     private let digest = Atomic<UInt64>(0)
     private let slots = SlotBytes(0)
 
-    init(_ scheme: QuorumScheme) { self.scheme = scheme }
+    init(_ scheme: QuorumSizes) { self.quorumSizes = scheme }
 
     /// Whether this peer votes on a slot under a placement. Check this both before and after casting a vote. If another peer seals this
     /// peer between the two checks, the sealing peer may never learn of the vote.

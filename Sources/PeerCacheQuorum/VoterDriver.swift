@@ -28,7 +28,7 @@ package final class VoterDriver: Plugin {
     }
 
     /// The maximum number of schemes at one peer.
-    package static let schemesMax = 8
+    package static let quorumSizesMax = 8
     /// The maximum number of seal requests that wait for the queue.
     static let maxQueuedSeals = 1_024
 
@@ -42,8 +42,8 @@ package final class VoterDriver: Plugin {
     private let isTickScheduled = Atomic(false)
 
     /// The effects of a new placement. They are held back until the placement has been published.
-    private let placementEffects = Lock<[(QuorumScheme, [VoterMachine.Effect])]>([])
-    private let schemeAdded = ChangeSignal()
+    private let placementEffects = Lock<[(QuorumSizes, [VoterMachine.Effect])]>([])
+    private let voterAdded = ChangeSignal()
     package let cluster: Cluster
     package let caches: CacheRegistry
     package let replicator: Replicator
@@ -62,18 +62,18 @@ package final class VoterDriver: Plugin {
     // MARK: Schemes
 
     /// Returns the votes of a scheme, and adds the scheme if it is new. Returns `nil` if there are too many schemes.
-    package func votes(of scheme: QuorumScheme) -> VoteTable? { knownVotes(of: scheme) ?? state.withLock { add(scheme, to: &$0) } }
+    package func votes(of scheme: QuorumSizes) -> VoteTable? { knownVotes(of: scheme) ?? state.withLock { add(scheme, to: &$0) } }
 
     /// Returns the votes of a scheme without waiting for the machines, or `nil` if the scheme has not been added.
-    func knownVotes(of scheme: QuorumScheme) -> VoteTable? { summary.withLock { $0.votes.first { $0.scheme == scheme } } }
+    func knownVotes(of scheme: QuorumSizes) -> VoteTable? { summary.withLock { $0.votes.first { $0.quorumSizes == scheme } } }
 
-    private func add(_ scheme: QuorumScheme, to state: inout State) -> VoteTable? {
+    private func add(_ scheme: QuorumSizes, to state: inout State) -> VoteTable? {
         if let known = knownVotes(of: scheme) { return known }
-        guard state.voters.count < Self.schemesMax else { return nil }
+        guard state.voters.count < Self.quorumSizesMax else { return nil }
         let votes = VoteTable(scheme)
-        state.voters.append(Voter(votes: votes, machine: VoterMachine(configuration, scheme: scheme, me: state.me)))
+        state.voters.append(Voter(votes: votes, machine: VoterMachine(configuration, quorumSizes: scheme, me: state.me)))
         summarize(state)
-        schemeAdded.notify()
+        voterAdded.notify()
         return votes
     }
 
@@ -103,7 +103,9 @@ package final class VoterDriver: Plugin {
         case .willChangePlacement(let routing):
             // When this returns, the peer no longer votes under the previous placement.
             let input = VoterMachine.Input.placement(routing.placement, present: routing.reachableMembers)
-            let effects = state.withLock { state in state.voters.indices.map { (state.voters[$0].votes.scheme, step(input, $0, &state)) } }
+            let effects = state.withLock { state in
+                state.voters.indices.map { (state.voters[$0].votes.quorumSizes, step(input, $0, &state)) }
+            }
             placementEffects.withLock { $0 = effects }
         case .didChangePlacement: for (scheme, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) { send(effects, scheme) }
         case .newIdentity(let me): startOver(as: me)
@@ -112,7 +114,7 @@ package final class VoterDriver: Plugin {
     }
 
     package func run() async {
-        await schemeAdded.wait { summary.withLock { !$0.votes.isEmpty } }
+        await voterAdded.wait { summary.withLock { !$0.votes.isEmpty } }
         while !Task.isCancelled {
             tick()
             try? await ClusterClock.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
@@ -121,7 +123,7 @@ package final class VoterDriver: Plugin {
 
     /// Schedules a tick of the machines, unless one is still waiting for the queue.
     package func tick() {
-        let schemes = summary.withLock { $0.votes.map(\.scheme) }
+        let schemes = summary.withLock { $0.votes.map(\.quorumSizes) }
         guard !schemes.isEmpty, !isTickScheduled.exchange(true, ordering: .relaxed) else { return }
         executor.execute { [self] in
             self.isTickScheduled.store(false, ordering: .relaxed)
@@ -138,7 +140,7 @@ package final class VoterDriver: Plugin {
     ///     a backlog would never shrink.
     ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
     package func respond(
-        _ seal: Seal, _ scheme: QuorumScheme, until deadline: Int64,
+        _ seal: Seal, _ scheme: QuorumSizes, until deadline: Int64,
         completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
         guard queuedSeals.add(1, ordering: .relaxed).newValue <= Self.maxQueuedSeals else {
@@ -151,9 +153,9 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func respond(_ seal: Seal, _ scheme: QuorumScheme) -> SealResponse? {
+    private func respond(_ seal: Seal, _ scheme: QuorumSizes) -> SealResponse? {
         let (response, isNew): (SealResponse?, Bool) = state.withLock { state in
-            guard let position = state.voters.firstIndex(where: { $0.votes.scheme == scheme }) else {
+            guard let position = state.voters.firstIndex(where: { $0.votes.quorumSizes == scheme }) else {
                 return (nil, add(scheme, to: &state) != nil)
             }
             return (state.voters[position].machine.answer(seal), false)
@@ -175,9 +177,9 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func handle(_ input: VoterMachine.Input, _ scheme: QuorumScheme) {
+    private func handle(_ input: VoterMachine.Input, _ scheme: QuorumSizes) {
         let effects = state.withLock { state in
-            state.voters.firstIndex { $0.votes.scheme == scheme }.map { step(input, $0, &state) } ?? []
+            state.voters.firstIndex { $0.votes.quorumSizes == scheme }.map { step(input, $0, &state) } ?? []
         }
         send(effects, scheme)
     }
@@ -197,16 +199,16 @@ package final class VoterDriver: Plugin {
     }
 
     private func apply(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
-        let scheme = voter.votes.scheme
+        let scheme = voter.votes.quorumSizes
         replicas.voterSlots[scheme] = voter.machine.storedSlots
         for effect in effects {
             switch effect {
-            case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.scheme == scheme }.map(\.index))
-            case .discard(let slot): replicator.discard(slot, replicas) { $0.scheme == scheme }
+            case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.quorumSizes == scheme }.map(\.index))
+            case .discard(let slot): replicator.discard(slot, replicas) { $0.quorumSizes == scheme }
             case .reset(let slot):
                 // All earlier writes are below the new watermark, so reads of them are misses.
-                let stamp = cluster.mint(above: .zero)
-                let droppedCaches = Set(caches.all.filter { $0.scheme == scheme }.map(\.index))  // Used only for lookups.
+                let stamp = cluster.makeStamp(above: .zero)
+                let droppedCaches = Set(caches.all.filter { $0.quorumSizes == scheme }.map(\.index))  // Used only for lookups.
                 for bucket in BucketIndex.all(of: slot) {
                     let watermark = { (cache: CacheIndex) in droppedCaches.contains(cache) ? stamp : .zero }
                     replicator.store.dropStaleEntries(bucket, now: cluster.clock.tick(), below: watermark)
@@ -216,7 +218,7 @@ package final class VoterDriver: Plugin {
                 let caches = caches.byIndex
                 var new = slots
                 new.subtract(voter.published)
-                for slot in new.slots { replicator.store.endTransfer(slot) { caches[$0]?.scheme == scheme } }
+                for slot in new.slots { replicator.store.endTransfer(slot) { caches[$0]?.quorumSizes == scheme } }
                 publish(slots, &voter)
             case .call, .synchronize: break
             }
@@ -228,7 +230,7 @@ package final class VoterDriver: Plugin {
         voter.published = slots
     }
 
-    private func send(_ effects: [VoterMachine.Effect], _ scheme: QuorumScheme) {
+    private func send(_ effects: [VoterMachine.Effect], _ scheme: QuorumSizes) {
         for effect in effects {
             switch effect {
             case .call(let id, let request, let other):
@@ -244,7 +246,7 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func send(_ request: VoterMachine.Request, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Response {
+    private func send(_ request: VoterMachine.Request, _ scheme: QuorumSizes, of other: PeerID) async -> VoterMachine.Response {
         switch request {
         case .seal(let seal):
             let message = Message(.seal(placement: seal.placement), body: PayloadEncoder.seal(seal, scheme))
@@ -258,7 +260,7 @@ package final class VoterDriver: Plugin {
         case .pull(let pull):
             let message = Message(.pull(allowsExpired: true), body: PayloadEncoder.pull(pull))
             guard case .body(let body) = await cluster.call(other, message, timeout: Replicator.requestTimeout),
-                let batch = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, scheme: scheme) })
+                let batch = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, quorumSizes: scheme) })
             else { return .none }
             let (result, _) = await replicator.finish(batch, from: other)
             return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)

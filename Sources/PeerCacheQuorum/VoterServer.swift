@@ -41,9 +41,9 @@ package struct VoterServer: Plugin {
     }
 
     /// Returns nil after refusing a request on which this peer cannot vote.
-    private func ballot(_ message: IncomingMessage, _ scheme: QuorumScheme?, _ placement: UInt64) -> Ballot? {
+    private func ballot(_ message: IncomingMessage, _ scheme: QuorumSizes?, _ placement: UInt64) -> Ballot? {
         let reply = message.reply, cache = voters.caches[message.cache]
-        guard let scheme, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.scheme == scheme }) ?? true else {
+        guard let scheme, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.quorumSizes == scheme }) ?? true else {
             reply.reject(scheme == nil ? .malformed : .incompatible)
             return nil
         }
@@ -71,7 +71,9 @@ package struct VoterServer: Plugin {
                 ballot)
         }
         let request = CacheRequest(message, cache: cache, callers: callers)
-        if value != .none, request.respondWithStoredValue(isSmall: value == .ifSmall, else: .abstained, if: { ballot.isVoting }) { return }
+        if value != .none, request.respondWithStoredValue(onlyIfSmall: value == .ifSmall, else: .abstained, if: { ballot.isVoting }) {
+            return
+        }
         cast(.vote(StrictCache(cache: cache, votes: ballot.votes).localState(request.view)), ballot)
     }
 

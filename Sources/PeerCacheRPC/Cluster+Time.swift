@@ -10,12 +10,12 @@ extension Cluster {
 
     package func hasExpired(_ expiry: Tick?) -> Bool { expiry.map { clock.tick().isAtOrAfter($0) } ?? false }
 
-    package func mint(above stamp: Stamp) -> Stamp { Stamp(clock: clock.mint(above: stamp.clock), origin: me.originTag) }
+    package func makeStamp(above stamp: Stamp) -> Stamp { Stamp(clock: clock.nextReading(above: stamp.clock), origin: me.originTag) }
 
     /// Mints a stamp above `stamp`, or returns `nil` if it would be later than `limit` (milliseconds since 1970, or `nil` for no limit).
-    package func mint(above stamp: Stamp, until limit: UInt64?) -> Stamp? {
-        guard let limit else { return mint(above: stamp) }
-        return clock.mint(above: stamp.clock, until: limit).map { Stamp(clock: $0, origin: me.originTag) }
+    package func makeStamp(above stamp: Stamp, until limit: UInt64?) -> Stamp? {
+        guard let limit else { return makeStamp(above: stamp) }
+        return clock.nextReading(above: stamp.clock, until: limit).map { Stamp(clock: $0, origin: me.originTag) }
     }
 
     /// Returns the time since `stamp`, or zero if it is in the future.

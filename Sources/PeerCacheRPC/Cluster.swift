@@ -120,7 +120,7 @@ package final class Cluster: Sendable {
 
     /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.
     package func isRecentlyConnected(_ other: PeerID) -> Bool {
-        guard !isObserver, let since = directory.lostSince(other) else { return true }
+        guard !isObserver, let since = directory.disconnectedSince(other) else { return true }
         return ClusterClock.monotonicNanoseconds - since < Self.disconnectedReadWindow.nanosecondsSaturating
     }
 

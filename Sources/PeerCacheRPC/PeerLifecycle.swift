@@ -29,7 +29,7 @@ package final class PeerLifecycle: Sendable {
     private let isStopRequested = Atomic(false)
     private let hasRun = Atomic(false)
     /// Wakes `run()` when a stop is requested, and `stop()` when the shutdown is complete.
-    private let ends = ChangeSignal()
+    private let stopSignal = ChangeSignal()
     private let changes: ChangeSignal
     private let startTimeout: Duration
     private let logger: Logger
@@ -102,18 +102,18 @@ package final class PeerLifecycle: Sendable {
             default: nil
             }
         }
-        ends.notify()
+        stopSignal.notify()
         return !neverRuns
     }
 
     /// Waits until a shutdown is requested or the task is cancelled.
-    package func waitForStopRequest() async { await ends.wait { isStopRequested.load(ordering: .acquiring) } }
+    package func waitForStopRequest() async { await stopSignal.wait { isStopRequested.load(ordering: .acquiring) } }
 
     /// Signals that all of the peer's tasks have ended.
-    package func signalStopped() { ends.notify() }
+    package func signalStopped() { stopSignal.notify() }
 
     /// Waits until the peer has stopped or the task is cancelled.
-    package func waitUntilStopped() async { await ends.wait { isStopped } }
+    package func waitUntilStopped() async { await stopSignal.wait { isStopped } }
 
     /// Moves from `discovering` to `running`, or back if `isJoined` is `false`. This has no effect once the peer has begun to stop.
     package func setJoined(_ isJoined: Bool) {
@@ -161,7 +161,7 @@ package final class PeerLifecycle: Sendable {
             case .running, .alone, .stopping: return
             case .stopped: throw EngineError(.shuttingDown, "The peer has stopped.")
             case .discovering:
-                guard await changes.wait(until: sharedDeadline(waitDeadline), for: { !isSearching }) else {
+                guard await changes.wait(until: sharedDeadline(waitDeadline), for: { !isDiscovering }) else {
                     return try Task.checkCancellation()
                 }
             case .idle, .starting:
@@ -174,7 +174,7 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    private var isSearching: Bool { if case .discovering = currentPhase { true } else { false } }
+    private var isDiscovering: Bool { if case .discovering = currentPhase { true } else { false } }
 
     private var isAboutToStart: Bool {
         switch currentPhase {

@@ -87,7 +87,9 @@ public final class RedisPort: Service, Sendable {
         }
         (self.peer, self.host, self.port) = (peer, host, port)
         var limits = ServerLimits()
-        (limits.connectionsMax, limits.valueBytesMax, limits.valueLimit) = (connectionsMax, peer.valueBytesMax, peer.valueLimit)
+        (limits.connectionsMax, limits.valueBytesMax, limits.valueLimitMessage) = (
+            connectionsMax, peer.valueBytesMax, peer.valueLimitDescription
+        )
         server = RedisServer(
             databases: databases.map { .init(name: $0.cache, store: CacheStore(cache: ByteCache(peer, $0.cache, options: $0.options))) },
             password: password, limits: limits, snapshot: { peer.snapshot() })

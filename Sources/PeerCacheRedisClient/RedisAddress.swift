@@ -15,8 +15,8 @@ package struct RedisAddress: Sendable, Hashable {
         case "rediss", "valkeys":
             throw Self.invalidURL(
                 "requires TLS, which the tier does not support: use redis:// on a private network or through a local tunnel")
-        case _ where scheme.contains("sentinel"): throw Self.invalidURL("names Sentinels: \(Self.oneServer)")
-        case _ where scheme.contains("cluster"): throw Self.invalidURL("names a cluster: \(Self.oneServer)")
+        case _ where scheme.contains("sentinel"): throw Self.invalidURL("names Sentinels: \(Self.singleServerAdvice)")
+        case _ where scheme.contains("cluster"): throw Self.invalidURL("names a cluster: \(Self.singleServerAdvice)")
         case "unix", "redis+unix", "redis+socket": throw Self.invalidURL("names a Unix domain socket: use a TCP port")
         // No part of a malformed URL is quoted, because any part may be the password.
         default: throw Self.invalidURL("has an unknown scheme")
@@ -49,7 +49,7 @@ package struct RedisAddress: Sendable, Hashable {
                 database = number
             }
         }
-        guard !rest.contains(",") else { throw Self.invalidURL("names several servers: \(Self.oneServer)") }
+        guard !rest.contains(",") else { throw Self.invalidURL("names several servers: \(Self.singleServerAdvice)") }
         if rest.hasPrefix("[") {
             guard let end = rest.firstIndex(of: "]") else { throw Self.invalidURL("has an IPv6 address without its closing bracket") }
             host = String(rest[rest.index(after: rest.startIndex)..<end])
@@ -68,7 +68,8 @@ package struct RedisAddress: Sendable, Hashable {
         guard !host.isEmpty, !host.contains(where: \.isWhitespace) else { throw Self.invalidURL("has no host") }
     }
 
-    package static let oneServer = "the tier needs the address of one server, or a host name or proxy that always points to the primary"
+    package static let singleServerAdvice =
+        "the tier needs the address of one server, or a host name or proxy that always points to the primary"
 
     private static func invalidURL(_ reason: String) -> InvalidRedisURL {
         InvalidRedisURL(description: "the URL \(reason); the format is redis://user:password@host:6379/0")

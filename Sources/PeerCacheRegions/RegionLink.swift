@@ -35,11 +35,11 @@ package final class RegionLink: Sendable {
                 if respondedAt > 0, now - respondedAt > RegionLink.outageThreshold { lastOutage = (now - respondedAt, now) }
                 (isDown, respondedAt) = (false, now)
             } else if now - respondedAt >= RegionLink.outageThreshold {
-                (isDown, nextTryAt) = (true, now + RegionLink.pause)
+                (isDown, nextTryAt) = (true, now + RegionLink.retryDelay)
             }
             if !didRespond, respondedAt == 0 {
                 if failingSince == 0 { failingSince = now }
-                guard !isReported, now - failingSince >= RegionLink.reportAfter else { return false }
+                guard !isReported, now - failingSince >= RegionLink.warningDelay else { return false }
                 isReported = true
                 return true
             }
@@ -61,13 +61,13 @@ package final class RegionLink: Sendable {
     private static let maxValueAttempts = 40
     /// The maximum number of batches in flight, and of keys in those batches.
     private static let maxBatchesInFlight = 1024, maxKeysInFlight = 4096
-    private static let pause: Int64 = 250
+    private static let retryDelay: Int64 = 250
     /// The region is probed if it has not responded to any request for this many milliseconds.
-    private static let probeEvery: Int64 = 1_000
+    private static let probeInterval: Int64 = 1_000
     private static let outageThreshold: Int64 = 3_000
-    private static let reportAfter: Int64 = 10_000
+    private static let warningDelay: Int64 = 10_000
     /// An invalidation that took more than this many milliseconds is repeated later, because the databases may have lagged too.
-    private static let lateAfter: Int64 = 2_000
+    private static let lateThreshold: Int64 = 2_000
 
     package init(
         _ name: String, cluster: Cluster, caches: CacheRegistry, outboxBytes: Int,
@@ -134,7 +134,7 @@ package final class RegionLink: Sendable {
 
     // MARK: Queuing
 
-    package func began(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
         state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isInProgress: true) }
     }
 
@@ -185,7 +185,7 @@ package final class RegionLink: Sendable {
         advance()
         let now = now
         let observer = state.withLock { state -> RemoteRegion? in
-            guard let observer = state.remote, !state.isProbing, now - state.respondedAt >= Self.probeEvery else { return nil }
+            guard let observer = state.remote, !state.isProbing, now - state.respondedAt >= Self.probeInterval else { return nil }
             state.isProbing = true
             return observer
         }
@@ -239,7 +239,7 @@ package final class RegionLink: Sendable {
         switch delivery {
         case .buckets(let buckets): if await !observer.invalidate(buckets) { undelivered = delivery }
         case .changes(let batch):
-            let rest = await tell(batch, observer)
+            let rest = await sendBatch(batch, observer)
             if !rest.isEmpty { undelivered = .changes(rest) }
         }
         ended(delivery, unacknowledged: undelivered)
@@ -247,7 +247,7 @@ package final class RegionLink: Sendable {
     }
 
     /// Sends a batch, and returns the part of it that was not acknowledged.
-    private func tell(_ batch: Outbox.Batch, _ observer: RemoteRegion) async -> Outbox.Batch {
+    private func sendBatch(_ batch: Outbox.Batch, _ observer: RemoteRegion) async -> Outbox.Batch {
         let caches = caches.byIndex
         return await withTaskGroup(of: Outbox.Batch.self) { group in
             for clear in batch.clears {
@@ -307,7 +307,7 @@ package final class RegionLink: Sendable {
                 _ = state.outbox.acknowledge(delivered)
                 let delay = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
                 // The other region's databases may be just as late as this batch was, so invalidate its buckets again later.
-                if delay > Self.lateAfter { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now) }
+                if delay > Self.lateThreshold { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now) }
             case .buckets:
                 if undelivered == nil {
                     state.dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))

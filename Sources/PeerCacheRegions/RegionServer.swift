@@ -90,7 +90,7 @@ package struct RegionServer: Plugin {
 
     /// Drops the entries in these buckets. The near caches and the tier are cleared entirely, because they are not organized by bucket.
     private func drop(_ buckets: BucketSet) async {
-        let stamp = cluster.mint(above: .zero), now = cluster.clock.tick(), caches = caches.byIndex
+        let stamp = cluster.makeStamp(above: .zero), now = cluster.clock.tick(), caches = caches.byIndex
         for bucket in buckets.buckets {
             store.dropStaleEntries(bucket, now: now) { caches[$0].map(crossesRegions) == true ? stamp : .zero }
         }

@@ -46,7 +46,7 @@ package final class Regions: Plugin, WriteObserver {
             && (write.versionedValue?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
     }
 
-    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) { for link in links { link.began(key, hash: hash, stamp) } }
+    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) { for link in links { link.willStore(key, hash: hash, stamp) } }
 
     package func stored(_ key: OwnedKey) { for link in links { link.stored(key) } }
 

@@ -49,7 +49,7 @@ struct RemoteRegion: Sendable {
         let hasAllClocks = await cluster.broadcast(cache.message(.readClock))
         for _ in 0..<(hasAllClocks ? 1 : 2) {
             // If a member's clock could not be read, a second round uses a stamp that is also above that member's writes.
-            let stamp = cluster.mint(above: .zero)
+            let stamp = cluster.makeStamp(above: .zero)
             let isDone = await untilMembersAgree {
                 await cluster.broadcast(cache.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
             }

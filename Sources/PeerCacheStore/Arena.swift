@@ -123,10 +123,10 @@ struct Arena: ~Copyable {
     // MARK: Allocating and freeing pages
 
     /// Allocates a page for a shard. Returns 0 if the limit has been reached or the system is out of memory.
-    func take(_ budget: borrowing ByteBudget) -> UInt32 {
+    func allocatePage(_ budget: borrowing ByteBudget) -> UInt32 {
         let page = pool.withLock { pool in
             if budget.isExceeded { return UInt32(0) }
-            guard pool.freeCount > 0 || refill(&pool, budget) || extend(&pool, budget) else { return 0 }
+            guard pool.freeCount > 0 || recommit(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
         }
         // A lock-free reader may still be reading this page. If it sees new data here, it must also see that the old data was removed.
@@ -165,7 +165,7 @@ struct Arena: ~Copyable {
     }
 
     /// Recommits a unit that was previously returned to the system.
-    private func refill(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
+    private func recommit(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
         guard pool.decommitted != 0, budget.reserve(unitPages * Self.pageCharge) else { return false }
         guard source.recommit() else {
             budget.release(unitPages * Self.pageCharge)

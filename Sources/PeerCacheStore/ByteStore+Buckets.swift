@@ -89,7 +89,7 @@ extension ByteStore {
     ///
     /// This is the eviction watermark, capped at the cache's latest invalidation, because merging replicas also raises the watermark.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
-        shard(of: id).pointee.withLock { min($0.settledWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
+        shard(of: id).pointee.withLock { min($0.evictionWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
     /// Drops the entries of a bucket that are below another replica's watermark, unless that replica still has the key. Such entries may be

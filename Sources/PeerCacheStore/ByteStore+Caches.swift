@@ -27,7 +27,7 @@ extension ByteStore {
             while !shared.budget.pointee.reserve(charge) { try makeRoom(forFixed: charge) }
             caches.append(cache)
             for number in 0..<shardCount {
-                cells[number].withLock { shard in
+                lockedShards[number].withLock { shard in
                     shard.order.setReloadable(cache.value, shard.entries)
                     shard.publishAge()
                 }

@@ -5,13 +5,13 @@ extension ByteStore {
     /// The progress that ``sweep(now:bytesMax:)`` keeps between calls.
     struct SweepState: Sendable {
         /// The next shard to evict from after the limit was lowered, or to collect tombstones from.
-        var hand = 0
+        var nextShard = 0
         /// The value of ``ByteStore/clearCount`` when the current pass began. `clearCountSwept` is the same for the last completed pass.
         var clearCountAtPassStart = 0
         var clearCountSwept = 0
         /// The shard that the current pass has reached. The pass is complete at ``ByteStore/shardCount``.
         var clearingShard = Int.max
-        var startsShard = false
+        var isAtShardStart = false
     }
 
     private static let dropsPerLock = 64
@@ -24,7 +24,7 @@ extension ByteStore {
         while idle < shardCount, dropped < entriesMax {
             let hand = expiryHand.wrappingAdd(1, ordering: .relaxed).oldValue
             let dropsMax = min(Self.dropsPerLock, entriesMax - dropped)
-            let slice = cells[hand & (shardCount - 1)].withLock { shard in
+            let slice = lockedShards[hand & (shardCount - 1)].withLock { shard in
                 shard.wheel.isBehind(now) ? shard.expire(now: now, dropsMax: dropsMax, scanMax: Self.scansPerLock) : nil
             }
             dropped += slice?.dropped ?? 0
@@ -39,7 +39,8 @@ extension ByteStore {
     package func sweep(now: Tick, bytesMax: Int) -> Bool {
         sweepState.withLock { state in
             var bytesLeft = bytesMax
-            return resizePolicyTables(&bytesLeft) || shrink(&state, &bytesLeft) || collect(&state, &bytesLeft) || clear(&state, &bytesLeft)
+            return resizePolicyTables(&bytesLeft) || shrink(&state, &bytesLeft) || collectTombstones(&state, &bytesLeft)
+                || dropCleared(&state, &bytesLeft)
         }
     }
 
@@ -48,23 +49,23 @@ extension ByteStore {
     package func setLimit(_ bytes: Int) {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(minimumLimit, bytes))
-        if isLower { for number in 0..<shardCount { cells[number].withLock { $0.order.expectNothing() } } }
+        if isLower { for number in 0..<shardCount { lockedShards[number].withLock { $0.order.resetSizeEstimate() } } }
     }
 
     /// The store's statistics. Collecting them takes O(shards × caches) and locks one shard at a time.
     package var memory: StoreStatistics {
         var memory = StoreStatistics()
         memory.limit = shared.budget.pointee.limit
-        memory.counted = shared.budget.pointee.usedBytes
-        for cache in 0..<UInt16(shared.caches.pointee.count) { memory.charged += usage(of: CacheIndex(cache)).bytes }
+        memory.usedBytes = shared.budget.pointee.usedBytes
+        for cache in 0..<UInt16(shared.caches.pointee.count) { memory.entryBytes += usage(of: CacheIndex(cache)).bytes }
         for number in 0..<shardCount {
-            let (counts, slots) = cells[number].withLock { ($0.counts, $0.slots.storedCount) }
+            let (counts, slots) = lockedShards[number].withLock { ($0.counts, $0.slots.storedCount) }
             memory.entries += counts.entries - counts.tombstones
             memory.tombstones += counts.tombstones
             memory.storedSlots += slots
             memory.evictions += counts.evictions
             memory.expiries += counts.expiries
-            memory.collections += counts.collections
+            memory.collectedTombstones += counts.collectedTombstones
         }
         return memory
     }
@@ -77,22 +78,22 @@ extension ByteStore {
         while shared.budget.pointee.isExceeded, idle < shardCount {
             if shared.arena.pointee.trim(shared.budget.pointee) > 0 { continue }
             if bytesLeft <= 0 { return true }
-            let slice = cells[state.hand & (shardCount - 1)].withLock { $0.freePages(1, dropsMax: Self.dropsPerLock) }
+            let slice = lockedShards[state.nextShard & (shardCount - 1)].withLock { $0.freePages(1, dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 && slice.pages == 0 ? idle + 1 : 0
             bytesLeft -= slice.bytes
-            state.hand &+= 1
+            state.nextShard &+= 1
         }
         return false
     }
 
-    private func collect(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
+    private func collectTombstones(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.hasTooManyTombstones, idle < shardCount {
             if bytesLeft <= 0 { return true }
-            let slice = cells[state.hand & (shardCount - 1)].withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
+            let slice = lockedShards[state.nextShard & (shardCount - 1)].withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 ? idle + 1 : 0
             bytesLeft -= slice.bytes
-            state.hand &+= 1
+            state.nextShard &+= 1
         }
         return false
     }
@@ -101,7 +102,7 @@ extension ByteStore {
     private func resizePolicyTables(_ bytesLeft: inout Int) -> Bool {
         for number in 0..<shardCount {
             let memory = BudgetedMemory(shared)
-            while let isGranted = cells[number].withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
+            while let isGranted = lockedShards[number].withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
                 if bytesLeft <= 0 { return true }
                 bytesLeft -= Arena.pageBytes
                 if isGranted { continue }
@@ -116,23 +117,23 @@ extension ByteStore {
 
     /// Drops cleared entries in one pass over all shards after the latest clear. One pass is enough, because every write checks the cache's
     /// watermark under its shard's lock, so no cleared entry can be inserted later.
-    private func clear(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
+    private func dropCleared(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         let currentClearCount = clearCount.load(ordering: .acquiring)
         if state.clearCountAtPassStart != currentClearCount {  // Restart, because this pass may have skipped newly cleared entries.
             state.clearCountAtPassStart = currentClearCount
             state.clearingShard = 0
-            state.startsShard = true
+            state.isAtShardStart = true
         }
         while state.clearCountSwept != currentClearCount {
             if bytesLeft <= 0 { return true }
-            let starts = state.startsShard
+            let starts = state.isAtShardStart
             let bytesMax = bytesLeft
-            let slice = cells[state.clearingShard].withLock { shard in
+            let slice = lockedShards[state.clearingShard].withLock { shard in
                 if starts { shard.startClearing() }
                 return shard.dropCleared(scanMax: Self.scansPerLock, bytesMax: bytesMax)
             }
             bytesLeft -= slice.bytes + (slice.examined - slice.dropped) * EntryRef.bytes
-            state.startsShard = slice.isComplete
+            state.isAtShardStart = slice.isComplete
             guard slice.isComplete else { continue }
             state.clearingShard += 1
             if state.clearingShard == shardCount { state.clearCountSwept = currentClearCount }

@@ -12,7 +12,7 @@ extension ByteStore {
     /// - Throws: If 64 caches already have a quota, or if there is no room. The store is then unchanged.
     /// - Complexity: O(entries) under each shard's lock if a quota is added or removed, and otherwise O(evicted entries).
     package func setQuota(_ cache: CacheIndex, _ bytes: Int?) throws(StoreError) {
-        guard let cacheState = shared.caches.pointee.cell(cache.value) else { return }
+        guard let cacheState = shared.caches.pointee.state(cache.value) else { return }
         try quotas.withLock { (quotas) throws(StoreError) in
             let charge = shardCount * EvictionOrder.setCharge
             let hasQuota = quotas.contains(cache.value)
@@ -22,7 +22,7 @@ extension ByteStore {
                 quotas.append(cache.value)
             }
             if (bytes != nil) != hasQuota {
-                for number in 0..<shardCount { cells[number].withLock { $0.setHasQuota(bytes != nil, cache.value) } }
+                for number in 0..<shardCount { lockedShards[number].withLock { $0.setHasQuota(bytes != nil, cache.value) } }
             }
             cacheState.pointee.quota.store(bytes.map { max(Self.quotaMin, $0) } ?? 0, ordering: .relaxed)
             if bytes == nil, hasQuota {
@@ -42,7 +42,7 @@ extension ByteStore {
             let shardBytes = shared.caches.pointee.counts(cache, shard: number)?.pointee.currentValueBytes ?? 0
             var bytesToFree = Int(Double(excess) * (Double(shardBytes) / Double(totalBytes)))
             while bytesToFree > 0 {
-                let freed = cells[number].withLock { $0.evict(cache, bytes: bytesToFree) }
+                let freed = lockedShards[number].withLock { $0.evict(cache, bytes: bytesToFree) }
                 bytesToFree = freed == 0 ? 0 : bytesToFree - freed
             }
         }
@@ -52,14 +52,14 @@ extension ByteStore {
     func enforceQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
-                if cells[(first + step) & (shardCount - 1)].withLock({ $0.evict(cache, bytes: excess) }) == 0 { break }
+                if lockedShards[(first + step) & (shardCount - 1)].withLock({ $0.evict(cache, bytes: excess) }) == 0 { break }
             }
         }
     }
 
     /// Returns the number of bytes by which a cache exceeds its quota, or `nil` if it does not.
     private func excess(_ cache: UInt16) -> Int? {
-        guard let quota = shared.caches.pointee.cell(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0 else { return nil }
+        guard let quota = shared.caches.pointee.state(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0 else { return nil }
         let excess = shared.caches.pointee.valueBytes(cache) - quota
         return excess > 0 ? excess : nil
     }
@@ -69,7 +69,7 @@ extension Shard {
     /// Evicts this shard's values of the cache until the new value fits the quota. Returns `false` if the value alone exceeds the quota.
     mutating func makeQuotaRoom(_ request: WriteRequest, sparing found: UInt32) -> Bool {
         let cache = request.id.cache.value
-        guard let quota = shared.caches.pointee.cell(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0, !request.isTombstone else {
+        guard let quota = shared.caches.pointee.state(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0, !request.isTombstone else {
             return true
         }
         let incoming = EntryRef.headerCharge + request.layout.charge

@@ -159,7 +159,7 @@ extension ByteStore {
     {
         let lockedShard = shard(of: id)
         let seqLock = reader.seqLock(Slot(hash: id.hash).index &>> shardShift)
-        if shared.sample.pointee.isSampled(id.hash) { shared.sample.pointee.read(id.hash, now: now) }
+        if shared.estimator.pointee.isSampled(id.hash) { shared.estimator.pointee.read(id.hash, now: now) }
         for _ in 0..<Self.attempts {
             let number = seqLock.beginRead()
             guard number & 1 == 0 else { continue }
@@ -170,7 +170,7 @@ extension ByteStore {
                 found.outcome = .miss
                 return found
             }
-            if seqLock.era.shouldRecordHit(found.tail) {
+            if seqLock.hitFilter.shouldRecordHit(found.tail) {
                 // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
                 _ = lockedShard.pointee.withLockIfAvailable { shard in
                     if seqLock.beginRead() == number { shard.order.hit(found.handle, shard.entries) }

@@ -20,13 +20,13 @@ extension ByteStore {
     /// - Parameter memory: The current statistics of this store.
     package func missRatioEstimate(_ memory: StoreStatistics) -> MissRatioEstimate {
         // Overhead such as partly filled pages and sketches scales with the limit. The fixed tables do not, so they are subtracted.
-        let overheadFraction = Double(max(0, memory.counted - memory.charged - fixedBytes)) / Double(max(1, memory.limit))
+        let overheadFraction = Double(max(0, memory.usedBytes - memory.entryBytes - fixedBytes)) / Double(max(1, memory.limit))
         // Caches with a quota are not sampled, and their size does not depend on the limit.
         let quotaBytes = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }
         func room(_ limit: Int, shards: Int) -> Int {
             max(0, limit - Int(overheadFraction * Double(limit)) - quotaBytes - FixedLayout(limit: limit, shards: shards).bytes)
         }
-        return shared.sample.pointee.estimate(
+        return shared.estimator.pointee.estimate(
             ModelCapacities(
                 half: room(memory.limit / 2, shards: max(1, shardCount / 2)), same: room(memory.limit, shards: shardCount),
                 double: room(2 * memory.limit, shards: shardCount)))
@@ -72,7 +72,7 @@ extension Shard {
     /// Reports a write to the miss ratio estimator if the key is sampled. Caches with a quota are skipped, because their size is fixed.
     @inline(__always)
     func recordSample(of request: WriteRequest, _ entry: EntryRef, _ expiry: Tick?) {
-        let hash = request.id.hash, sample = shared.sample
+        let hash = request.id.hash, sample = shared.estimator
         guard sample.pointee.isSampled(hash) else { return }
         if request.isTombstone || order.hasSet(of: entry.cache) { return sample.pointee.removed(hash) }
         sample.pointee.recordWrite(hash, cost: charge(entry), expiry: expiry, explicit: request.isExplicit)

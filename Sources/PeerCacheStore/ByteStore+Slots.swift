@@ -7,8 +7,8 @@ extension ByteStore {
     }
 
     /// Like ``adopt(_:)`` for every slot. Call this if this peer owns all slots and has no data to receive from other peers.
-    package func adoptAll() {
-        for number in 0..<shardCount { cells[number].withLock { $0.slots.adoptAll() } }
+    package func adoptAllSlots() {
+        for number in 0..<shardCount { lockedShards[number].withLock { $0.slots.adoptAllSlots() } }
     }
 
     /// Makes a slot writable, in O(caches), for caches whose entries are about to be transferred. The slot's existing watermarks do not
@@ -44,7 +44,7 @@ extension ByteStore {
     /// Returns whether a slot has neither entries nor watermarks, so that transferring it would have no effect. This includes slots that
     /// are not stored. It takes O(neighbouring entries in the index).
     package func isEmpty(_ slot: Slot) -> Bool {
-        shard(ofSlot: slot.index)?.pointee.withLock { $0.isBlank(slot.index) } ?? true
+        shard(ofSlot: slot.index)?.pointee.withLock { $0.isEmpty(slot.index) } ?? true
     }
 
     /// Raises a bucket's eviction watermark in O(1), without dropping any entries. It has no effect if the watermark is already as high or

@@ -30,7 +30,7 @@ extension ByteStore {
     /// removals and cannot fetch them, because their records have been discarded.
     package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
         if tagLog.hasDroppedAll(in: cache, through: clock) { return }
-        defer { tagLog.noteDroppedAll(in: cache, through: clock) }
+        defer { tagLog.recordDroppedAll(in: cache, through: clock) }
         var cursor: UInt64? = 0
         while let start = cursor {
             cursor = dropTaggedValues(from: start) { _, entry in entry.cache == cache.value && entry.clock <= clock }

@@ -13,38 +13,41 @@ extension ByteStore {
     /// - Parameters:
     ///   - tags: The value's tags, encoded as in ``ValueTags/bytes``.
     ///   - ttl: The lifetime from the stamp's time, or `nil` for no expiry. It is rounded down to 64 ms and capped at about four years.
-    ///   - now: The current time on the clock that `mint` uses.
-    ///   - mint: Receives the key's latest known stamp and returns a higher one. It is called once, under the shard's lock, unless the
+    ///   - now: The current time on the clock that `makeStamp` uses.
+    ///   - makeStamp: Receives the key's latest known stamp and returns a higher one. It is called once, under the shard's lock, unless the
     ///     result is `.notReplica`. If it returns `nil` or too low a stamp, nothing is written, but other entries may have been evicted.
     /// - Returns: The result and the new stamp, which is ``Stamp/zero`` for `.notReplica` and `.aborted`.
     package func set(
         _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), ttl: Duration?, now: Tick,
-        mint: (Stamp) -> Stamp?
+        makeStamp: (Stamp) -> Stamp?
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
-                write(WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now), mint: mint)
+                write(
+                    WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now), makeStamp: makeStamp)
             }
         }
     }
 
-    /// Writes a tombstone, even if the key has no entry. This works like ``set(_:_:value:tags:ttl:now:mint:)``. A result of `.discarded`
+    /// Writes a tombstone, even if the key has no entry. This works like ``set(_:_:value:tags:ttl:now:makeStamp:)``. A result of `.discarded`
     /// means that only the eviction watermark records the removal.
     /// - Parameters:
     ///   - version: The source version, for versioned caches. If it is `nil` for such a cache, the entry is dropped whatever its version,
     ///     and the result is `.discarded`.
-    ///   - keep: The time until which the tombstone is kept, if memory allows.
+    ///   - keepUntil: The time until which the tombstone is kept, if memory allows.
     package func remove(
-        _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, keep: Tick, now: Tick, mint: (Stamp) -> Stamp?
+        _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, keepUntil: Tick, now: Tick, makeStamp: (Stamp) -> Stamp?
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
-            withTombstone(version, keep) { content in write(WriteRequest(id: id, key: key, content: content, now: now), mint: mint) }
+            withTombstone(version, keepUntil) { content in
+                write(WriteRequest(id: id, key: key, content: content, now: now), makeStamp: makeStamp)
+            }
         }
     }
 
     private func withTombstone<R>(_ version: UInt64?, _ keepUntil: Tick, _ body: (WriteRequest.Content) -> R) -> R {
-        guard let version else { return body(.tombstone(UnsafeRawBufferPointer(start: nil, count: 0), keep: keepUntil)) }
-        return withUnsafeBytes(of: version.bigEndian) { body(.tombstone($0, keep: keepUntil)) }
+        guard let version else { return body(.tombstone(UnsafeRawBufferPointer(start: nil, count: 0), keepUntil: keepUntil)) }
+        return withUnsafeBytes(of: version.bigEndian) { body(.tombstone($0, keepUntil: keepUntil)) }
     }
 
     /// Applies a value that already has a stamp, such as a loaded value, a replicated write or a transferred entry. The caller must have
@@ -61,9 +64,12 @@ extension ByteStore {
     }
 
     /// Applies a removal that already has a stamp.
-    package func applyTombstone(_ id: KeyID, _ key: RawSpan, version: UInt64? = nil, stamp: Stamp, keep: Tick, now: Tick) -> WriteResult {
+    package func applyTombstone(_ id: KeyID, _ key: RawSpan, version: UInt64? = nil, stamp: Stamp, keepUntil: Tick, now: Tick)
+        -> WriteResult
+    {
         key.withUnsafeBytes { key in
-            withTombstone(version, keep) { content in write(WriteRequest(id: id, key: key, content: content, now: now), stamp: stamp).0 }
+            withTombstone(version, keepUntil) { content in write(WriteRequest(id: id, key: key, content: content, now: now), stamp: stamp).0
+            }
         }
     }
 
@@ -81,9 +87,9 @@ extension ByteStore {
         }
     }
 
-    /// Writes with `stamp`, or with the stamp that `mint` returns if `stamp` is `nil`.
-    func write(_ request: WriteRequest, stamp: Stamp? = nil, mint: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
-        guard let cacheState = shared.caches.pointee.cell(request.id.cache.value) else { return (.notReplica, .zero) }
+    /// Writes with `stamp`, or with the stamp that `makeStamp` returns if `stamp` is `nil`.
+    func write(_ request: WriteRequest, stamp: Stamp? = nil, makeStamp: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
+        guard let cacheState = shared.caches.pointee.state(request.id.cache.value) else { return (.notReplica, .zero) }
         let ownShard = shard(of: request.id)
         var request = request
         request.staleWindow = cacheState.pointee.staleWindow.load(ordering: .relaxed)
@@ -92,7 +98,7 @@ extension ByteStore {
         while true {
             let (mayWait, mayChooseDonor) = (rounds < Self.roundsMax, rounds < Self.donorRoundsMax)
             let step = ownShard.pointee.withLock {
-                $0.write(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, mint: mint)
+                $0.write(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, makeStamp: makeStamp)
             }
             rounds += 1
             switch step {
@@ -113,7 +119,7 @@ extension ByteStore {
     func freePages(_ pages: Int, from donor: Int, except ownShard: UnsafeMutablePointer<Lock<Shard>>?) -> Int {
         var freed = 0
         for step in 0..<shardCount where freed < pages {
-            let donorShard = cells + (donor + step) % shardCount
+            let donorShard = lockedShards + (donor + step) % shardCount
             if donorShard == ownShard { continue }
             let needed = pages - freed
             freed += donorShard.pointee.withLock { $0.freePages(needed, dropsMax: Shard.evictionsMax).pages }

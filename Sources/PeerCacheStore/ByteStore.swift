@@ -22,7 +22,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     /// A slot's shard number is `slot >> shardShift`.
     let shardShift: Int
     /// The shards, each behind its own lock. Their addresses never change.
-    let cells: UnsafeMutablePointer<Lock<Shard>>
+    let lockedShards: UnsafeMutablePointer<Lock<Shard>>
     let shared: StoreShared
     let reader: StoreReader
     /// The memory that eviction cannot free.
@@ -45,10 +45,10 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     ///     of at least 4 MiB each, or up to 32 shards of at least 16 MiB each.
     ///   - pages: The source of the store's memory.
     ///   - limitMax: The highest limit that ``setLimit(_:)`` may set later. The default is `4 * limit`.
-    ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit, instead of only occasionally (see ``EraClock``).
+    ///   - isExactLRU: Whether ``PolicyKind/lru`` moves an entry to the front on every hit, instead of only occasionally (see ``EraClock``).
     package init(
         limit: Int, policy: PolicyKind = .lru, shards: Int?, pages: PageSource = PageSource(), limitMax: Int? = nil,
-        isExact: Bool = false
+        isExactLRU: Bool = false
     ) throws(StoreError) {
         guard limit >= Self.limitMin else { throw .limitTooSmall(bytes: limit, minimum: Self.limitMin) }
         let shardsMax = min(Self.shardsMax, Self.powerOfTwo(atMost: limit / (64 << 10)))
@@ -56,7 +56,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         guard count >= 1, count <= shardsMax, count.nonzeroBitCount == 1 else { throw .invalidShards(count: count, max: shardsMax) }
 
         let plan = FixedLayout(limit: limit, shards: count)
-        let fixedCharge = plan.bytes + count * Self.cellCharge + Self.sharedCharge(count) + MissRatioEstimator.charge(limit: limit)
+        let fixedCharge = plan.bytes + count * Self.shardCharge + Self.sharedCharge(count) + MissRatioEstimator.charge(limit: limit)
         let arenaBytes = min(Arena.bytesMax, max(limitMax ?? limit.multipliedReportingOverflow(by: 4).partialValue, limit))
         guard let fixed = pages.reserve(plan.bytes) else { throw .noMemory(bytes: plan.bytes) }
         guard pages.commit(fixed.base, plan.bytes),
@@ -72,26 +72,26 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         minimumLimit = max(plan.watermarksPerSlot << 20, count * (64 << 10))
         fixedBytes = fixedCharge
         shared = StoreShared(limit: limit, shards: count, policy: policy, arena: arena)
-        cells = .allocate(capacity: count)
+        lockedShards = .allocate(capacity: count)
         reader = StoreReader(plan: plan, fixed: fixed.base, arena: shared.arena)
         shared.budget.pointee.forceReserve(fixedBytes)
         for number in 0..<count {
             let shard = plan.shard(
-                number, fixed: fixed.base, shared: shared, policy: policy, isExact: isExact,
+                number, fixed: fixed.base, shared: shared, policy: policy, isExactLRU: isExactLRU,
                 entriesExpected: limit / count / Self.bytesPerEntryExpected)
-            (cells + number).initialize(to: Lock(shard))
+            (lockedShards + number).initialize(to: Lock(shard))
         }
     }
 
     deinit {
-        for number in 0..<shardCount { cells[number].withLock { $0.order.deallocate(BudgetedMemory(shared)) } }
-        cells.deinitialize(count: shardCount)
-        cells.deallocate()
+        for number in 0..<shardCount { lockedShards[number].withLock { $0.order.deallocate(BudgetedMemory(shared)) } }
+        lockedShards.deinitialize(count: shardCount)
+        lockedShards.deallocate()
         shared.deallocate()
         pages.release(fixedMemory)
     }
 
-    private static var cellCharge: Int {
+    private static var shardCharge: Int {
         MemoryLayout<Lock<Shard>>.stride + MallocSize.charge(MemoryLayout<Shard>.stride) + MallocSize.charge(64)
             + EvictionOrder.setCharge
     }
@@ -106,11 +106,11 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     @inline(__always)
     func shard(ofSlot slot: Int) -> UnsafeMutablePointer<Lock<Shard>>? {
         guard slot >= 0, slot < Slot.count else { return nil }
-        return cells + slot >> shardShift
+        return lockedShards + slot >> shardShift
     }
 
     @inline(__always)
-    func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> { cells + Slot(hash: id.hash).index &>> shardShift }
+    func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> { lockedShards + Slot(hash: id.hash).index &>> shardShift }
 
     /// Calls `body` with the key's shard, under its lock.
     @inline(__always)

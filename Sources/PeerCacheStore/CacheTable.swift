@@ -2,7 +2,7 @@ internal import PeerCacheCore
 internal import Synchronization
 
 /// The settings and the watermark of one cache, which all shards share.
-struct CacheCell: ~Copyable {
+struct CacheState: ~Copyable {
     /// The clock of the stamp up to which the cache was cleared. It only decreases when the peer's clock moves backwards. The stamp's
     /// origin does not fit into this word, so the origin is kept under the table's lock and read only to break a tie between clocks.
     let watermarkClock = Atomic<UInt64>(0)
@@ -56,14 +56,14 @@ struct CacheTable: ~Copyable {
     static let nameBytesMax = 128
     private static let perPage = 16
     private static let pageCount = cachesMax / perPage
-    private static let cellsBytes = perPage * MemoryLayout<CacheCell>.stride
+    private static let statesBytes = perPage * MemoryLayout<CacheState>.stride
     private static let countsBytes = perPage * MemoryLayout<CacheCounts>.stride
     static let directoryCharge = MallocSize.charge(pageCount * MemoryLayout<Page>.stride)
 
     private typealias Page = Atomic<UnsafeMutableRawPointer?>
 
-    private struct Names {
-        var list: [String] = []
+    private struct Registry {
+        var names: [String] = []
         var indices: [String: UInt16] = [:]
         /// The origin part of each cache's watermark.
         var watermarkOrigins: [UInt32] = []
@@ -71,7 +71,7 @@ struct CacheTable: ~Copyable {
 
     private let shards: Int
     private let pages: UnsafeMutablePointer<Page>
-    private let names = Lock(Names())
+    private let registry = Lock(Registry())
 
     init(shards: Int) {
         self.shards = shards
@@ -85,14 +85,14 @@ struct CacheTable: ~Copyable {
         pages.deallocate()
     }
 
-    private var pageBytes: Int { Self.cellsBytes + shards * Self.countsBytes }
+    private var pageBytes: Int { Self.statesBytes + shards * Self.countsBytes }
     private var pageCharge: Int { MallocSize.charge(pageBytes + 64) }  // The extra 64 bytes allow for alignment.
 
     private func makePage() -> UnsafeMutableRawPointer {
         let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: 64)
-        let states = page.bindMemory(to: CacheCell.self, capacity: Self.perPage)
-        let counts = (page + Self.cellsBytes).bindMemory(to: CacheCounts.self, capacity: shards * Self.perPage)
-        for position in 0..<Self.perPage { (states + position).initialize(to: CacheCell()) }
+        let states = page.bindMemory(to: CacheState.self, capacity: Self.perPage)
+        let counts = (page + Self.statesBytes).bindMemory(to: CacheCounts.self, capacity: shards * Self.perPage)
+        for position in 0..<Self.perPage { (states + position).initialize(to: CacheState()) }
         for position in 0..<shards * Self.perPage { (counts + position).initialize(to: CacheCounts()) }
         return page
     }
@@ -107,14 +107,14 @@ struct CacheTable: ~Copyable {
 
     /// Returns a cache's state, or `nil` if the index is beyond the allocated pages. This takes one or two loads and no lock.
     @inline(__always)
-    func cell(_ cache: UInt16) -> UnsafeMutablePointer<CacheCell>? {
-        page(cache).map { $0.assumingMemoryBound(to: CacheCell.self) + Int(cache) % Self.perPage }
+    func state(_ cache: UInt16) -> UnsafeMutablePointer<CacheState>? {
+        page(cache).map { $0.assumingMemoryBound(to: CacheState.self) + Int(cache) % Self.perPage }
     }
 
     @inline(__always)
     func counts(_ cache: UInt16, shard: Int) -> UnsafeMutablePointer<CacheCounts>? {
         guard let page = page(cache) else { return nil }
-        let counts = (page + Self.cellsBytes).assumingMemoryBound(to: CacheCounts.self)
+        let counts = (page + Self.statesBytes).assumingMemoryBound(to: CacheCounts.self)
         return counts + (shard &* Self.perPage &+ Int(cache) % Self.perPage)
     }
 
@@ -142,40 +142,40 @@ struct CacheTable: ~Copyable {
 
     /// Returns the index for a cache name. If the name is new, its memory is reserved from the budget before it is added.
     func register(_ name: String, _ budget: borrowing ByteBudget) -> Registration {
-        names.withLock { registry in
+        self.registry.withLock { registry in
             if let known = registry.indices[name] { return .index(known) }
-            let number = registry.list.count
+            let number = registry.names.count
             guard number < Self.cachesMax else { return .full }
             let needsPage = number % Self.perPage == 0
             let bytes = Self.nameCharge(name) + (needsPage ? pageCharge : 0)
             guard budget.reserve(bytes) else { return .needs(bytes: bytes) }
             if needsPage { pages[number / Self.perPage].store(makePage(), ordering: .releasing) }
-            registry.list.append(name)
+            registry.names.append(name)
             registry.watermarkOrigins.append(0)
             registry.indices[name] = UInt16(number)
             return .index(UInt16(number))
         }
     }
 
-    var count: Int { names.withLock { $0.list.count } }
+    var count: Int { registry.withLock { $0.names.count } }
 
     /// The bytes charged for the pages and names. Computing this takes O(caches).
     var charge: Int {
-        names.withLock { registry in
-            let pages = (registry.list.count + Self.perPage - 1) / Self.perPage
-            return registry.list.reduce(pages * pageCharge) { $0 + Self.nameCharge($1) }
+        self.registry.withLock { registry in
+            let pages = (registry.names.count + Self.perPage - 1) / Self.perPage
+            return registry.names.reduce(pages * pageCharge) { $0 + Self.nameCharge($1) }
         }
     }
 
     @inline(__always)
-    func isVersioned(_ cache: UInt16) -> Bool { cell(cache)?.pointee.isVersioned.load(ordering: .relaxed) ?? false }
+    func isVersioned(_ cache: UInt16) -> Bool { state(cache)?.pointee.isVersioned.load(ordering: .relaxed) ?? false }
 
     // MARK: Watermarks
 
     /// Raises a cache's watermark. Returns `false` if it was already as high, or if the cache is unknown.
     func raiseWatermark(_ cache: UInt16, to stamp: Stamp) -> Bool {
-        names.withLock { registry in
-            guard Int(cache) < registry.list.count, let cacheState = cell(cache) else { return false }
+        self.registry.withLock { registry in
+            guard Int(cache) < registry.names.count, let cacheState = state(cache) else { return false }
             let clock = cacheState.pointee.watermarkClock.load(ordering: .relaxed)
             guard stamp > Stamp(clock: clock, origin: registry.watermarkOrigins[Int(cache)]) else { return false }
             registry.watermarkOrigins[Int(cache)] = stamp.origin
@@ -186,19 +186,19 @@ struct CacheTable: ~Copyable {
 
     /// Resets the watermarks of all caches. Call this only while no slot is stored.
     func resetWatermarks() {
-        names.withLock { registry in
-            for cache in registry.list.indices {
+        self.registry.withLock { registry in
+            for cache in registry.names.indices {
                 registry.watermarkOrigins[cache] = 0
-                cell(UInt16(cache))?.pointee.watermarkClock.store(0, ordering: .releasing)
+                state(UInt16(cache))?.pointee.watermarkClock.store(0, ordering: .releasing)
             }
         }
     }
 
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was.
     func watermark(_ cache: UInt16) -> Stamp {
-        guard let cacheState = cell(cache) else { return .zero }
+        guard let cacheState = state(cache) else { return .zero }
         if cacheState.pointee.watermarkClock.load(ordering: .acquiring) == 0 { return .zero }  // No real stamp has a clock of zero.
-        return names.withLock { registry in
+        return self.registry.withLock { registry in
             guard Int(cache) < registry.watermarkOrigins.count else { return .zero }
             return Stamp(clock: cacheState.pointee.watermarkClock.load(ordering: .relaxed), origin: registry.watermarkOrigins[Int(cache)])
         }
@@ -207,7 +207,7 @@ struct CacheTable: ~Copyable {
     /// Returns whether a stamp is at or below its cache's watermark. This takes a single load unless the clocks are equal.
     @inline(__always)
     func isCleared(_ cache: UInt16, clock: UInt64, origin: UInt32) -> Bool {
-        guard let cacheState = cell(cache) else { return false }
+        guard let cacheState = state(cache) else { return false }
         let limit = cacheState.pointee.watermarkClock.load(ordering: .acquiring)
         if clock > limit { return false }
         return clock < limit || Stamp(clock: clock, origin: origin) <= watermark(cache)

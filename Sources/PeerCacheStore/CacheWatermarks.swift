@@ -38,14 +38,14 @@ extension ByteStore {
     /// Sets whether a cache has its own eviction watermark. Call this before the cache stores anything. Strict caches must use the shared
     /// watermark, because a voter also answers requests for strict caches that it has not registered.
     package func setWatermarkIsolated(_ isIsolated: Bool, _ cache: CacheIndex) {
-        for number in 0..<shardCount { cells[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
+        for number in 0..<shardCount { lockedShards[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
     }
 
     /// Returns, for each cache with its own watermark, a stamp at least as high as every entry that the cache has dropped from these slots.
     package func cacheWatermarks(of slots: some Sequence<Slot>) -> [(cache: CacheIndex, stamp: Stamp)] {
         var result = CacheWatermarks(), previous: Int?
         for number in slots.lazy.map({ $0.index >> self.shardShift }) where number != previous {
-            cells[number].withLock { result.formUnion($0.watermarks) }
+            lockedShards[number].withLock { result.formUnion($0.watermarks) }
             previous = number
         }
         return result.all

@@ -11,13 +11,13 @@ struct EvictionOrder: ~Copyable {
     static let quotasMax = 64
 
     private let kind: PolicyKind
-    private let isExact: Bool
+    private let isExactLRU: Bool
     private var clock = EraClock()
-    /// The sets of eviction lists. The shared set comes first, followed by one set for each element of ``owners``.
+    /// The sets of eviction lists. The shared set comes first, followed by one set for each element of ``setCaches``.
     private var sets: UnsafeMutablePointer<EvictionPolicy>
-    private var owners: [UInt16] = []
-    /// A placeholder in ``owners`` for the set that holds all non-reloadable caches without a quota.
-    private static let cacheOnly = UInt16.max
+    private var setCaches: [UInt16] = []
+    /// A placeholder in ``setCaches`` for the set that holds all non-reloadable caches without a quota.
+    private static let nonReloadable = UInt16.max
     /// Whether each cache is reloadable, by cache index. The array is empty until the first cache is marked as reloadable.
     private var reloadable: [Bool] = []
     /// Whether reloadable values are evicted first. This is the case while non-reloadable values take at most half of the shard.
@@ -27,24 +27,24 @@ struct EvictionOrder: ~Copyable {
     private var oldestPosition = 0
     private var callsUntilRefresh = 0
     /// Whether the last attempt to grow a frequency sketch or the table of removal causes failed for lack of memory.
-    private var isRefused = false
-    private let published: HitFilter
+    private var didResizeFail = false
+    private let hitFilter: HitFilter
     private let eraStartTimes: UnsafeMutablePointer<UInt32>
 
     /// - Parameters:
-    ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit.
+    ///   - isExactLRU: Whether ``PolicyKind/lru`` moves an entry to the front on every hit.
     ///   - entriesExpected: A low estimate of the number of entries when memory is full.
     ///   - table: Points to ``tableBytes`` zeroed bytes that outlive this value.
-    init(_ kind: PolicyKind, isExact: Bool, entriesExpected: Int, published: HitFilter, table: UnsafeMutableRawPointer) {
+    init(_ kind: PolicyKind, isExactLRU: Bool, entriesExpected: Int, hitFilter: HitFilter, table: UnsafeMutableRawPointer) {
         self.kind = kind
-        self.isExact = isExact
-        self.published = published
+        self.isExactLRU = isExactLRU
+        self.hitFilter = hitFilter
         sets = .allocate(capacity: 1)
-        sets.initialize(to: EvictionPolicy(kind, entriesExpected: entriesExpected, movesOnEveryHit: isExact))
+        sets.initialize(to: EvictionPolicy(kind, entriesExpected: entriesExpected, movesOnEveryHit: isExactLRU))
         eraStartTimes = table.bindMemory(to: UInt32.self, capacity: 256)
         switch kind {
-        case .lru: if isExact { published.setEachHit() }
-        case .tinyLFU: published.setUnsaturated()
+        case .lru: if isExactLRU { hitFilter.setEachHit() }
+        case .tinyLFU: hitFilter.setUnsaturated()
         }
     }
 
@@ -61,10 +61,10 @@ struct EvictionOrder: ~Copyable {
     /// Adds a value that is not in any list. `count` is the number of values and tombstones in the shard.
     @inline(__always)
     mutating func inserted(_ handle: UInt32, explicit: Bool, count: Int, now: Tick, _ entries: EntryMemory) {
-        removalCauses.expect(entries: count)
+        removalCauses.reserveCapacity(entries: count)
         if clock.inserted(entries: count) {
             eraStartTimes[Int(clock.era)] = now.value
-            if kind == .lru, !isExact { published.set(clock.era) }
+            if kind == .lru, !isExactLRU { hitFilter.set(clock.era) }
         }
         sets[position(handle, entries)].inserted(handle, explicit: explicit, era: clock.era, entries)
     }
@@ -87,7 +87,7 @@ struct EvictionOrder: ~Copyable {
     /// - Parameter incoming: The cost of the value that needs the room, or 0 if the memory is needed elsewhere.
     @inline(__always)
     mutating func victim(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
-        owners.isEmpty
+        setCaches.isEmpty
             ? sets.pointee.victim(incoming: incoming, sparing: spared, era: clock.era, entries)
             : victimOfSets(incoming: incoming, sparing: spared, entries)
     }
@@ -104,7 +104,7 @@ struct EvictionOrder: ~Copyable {
 
     /// Returns a cache's next value to evict, or 0 if the cache has no quota or no value other than `spared`.
     mutating func victim(of cache: UInt16, incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
-        guard let owner = owners.firstIndex(of: cache) else { return 0 }
+        guard let owner = setCaches.firstIndex(of: cache) else { return 0 }
         return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
     }
 
@@ -131,21 +131,23 @@ struct EvictionOrder: ~Copyable {
     /// this time. The ``EraClock`` wraps around, so a value appears too young after `16 * n` inserts into a shard of `n` entries.
     @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
-        let oldest = owners.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
+        let oldest = setCaches.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
         return oldest == 0 ? nil : eraStartTimes[Int(entries.era(oldest))]
     }
 
     // MARK: Quotas
 
-    var setCount: Int { owners.count + 1 }
+    var setCount: Int { setCaches.count + 1 }
 
     @inline(__always)
     private func position(_ handle: UInt32, _ entries: EntryMemory) -> Int {
-        owners.isEmpty ? 0 : owners.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
+        setCaches.isEmpty ? 0 : setCaches.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
     }
 
     /// Returns the position of the set that holds a cache's values if the cache has no quota.
-    private func sharedPosition(of cache: UInt16) -> Int { isReloadable(cache) ? 0 : (owners.firstIndex(of: Self.cacheOnly) ?? -1) + 1 }
+    private func sharedPosition(of cache: UInt16) -> Int {
+        isReloadable(cache) ? 0 : (setCaches.firstIndex(of: Self.nonReloadable) ?? -1) + 1
+    }
 
     /// Gives a cache its own list set, and moves its values there in their current order.
     mutating func addSet(for cache: UInt16, _ entries: EntryMemory) {
@@ -156,10 +158,10 @@ struct EvictionOrder: ~Copyable {
     private mutating func appendSet(for owner: UInt16) {
         let larger = UnsafeMutablePointer<EvictionPolicy>.allocate(capacity: setCount + 1)
         larger.moveInitialize(from: sets, count: setCount)
-        (larger + setCount).initialize(to: EvictionPolicy(kind, movesOnEveryHit: isExact))
+        (larger + setCount).initialize(to: EvictionPolicy(kind, movesOnEveryHit: isExactLRU))
         sets.deallocate()
         sets = larger
-        owners.append(owner)
+        setCaches.append(owner)
     }
 
     /// Moves the matching caches' values to the corresponding lists of another set, and keeps their order.
@@ -179,18 +181,18 @@ struct EvictionOrder: ~Copyable {
 
     /// Removes a cache's own list set. Its values become the newest of the shared lists.
     mutating func removeSet(of cache: UInt16, _ memory: BudgetedMemory, _ entries: EntryMemory) {
-        guard let owner = owners.firstIndex(of: cache) else { return }
+        guard let owner = setCaches.firstIndex(of: cache) else { return }
         let (position, last) = (owner + 1, setCount - 1)
         move(from: position, to: sharedPosition(of: cache), entries) { _ in true }
         sets[position].releaseMemory(memory)
         (sets + position).deinitialize(count: 1)
         if position < last { (sets + position).moveInitialize(from: sets + last, count: 1) }
-        owners.swapAt(owner, owners.count - 1)
-        owners.removeLast()
+        setCaches.swapAt(owner, setCaches.count - 1)
+        setCaches.removeLast()
         callsUntilRefresh = 0
     }
 
-    func hasSet(of cache: UInt16) -> Bool { owners.contains(cache) }
+    func hasSet(of cache: UInt16) -> Bool { setCaches.contains(cache) }
 
     /// The bytes charged for each additional list set.
     static let setCharge = MallocSize.charge(MemoryLayout<EvictionPolicy>.stride)
@@ -199,7 +201,7 @@ struct EvictionOrder: ~Copyable {
 
     private func isReloadable(_ cache: UInt16) -> Bool { Int(cache) < reloadable.count && reloadable[Int(cache)] }
 
-    private func isReloadable(set position: Int) -> Bool { position == 0 ? !reloadable.isEmpty : isReloadable(owners[position - 1]) }
+    private func isReloadable(set position: Int) -> Bool { position == 0 ? !reloadable.isEmpty : isReloadable(setCaches[position - 1]) }
 
     /// Marks a cache's values as reloadable. The first call adds a set of lists, so the caller must have reserved ``setCharge`` bytes.
     mutating func setReloadable(_ cache: UInt16, _ entries: EntryMemory) {
@@ -208,7 +210,7 @@ struct EvictionOrder: ~Copyable {
         reloadable[Int(cache)] = true
         callsUntilRefresh = 0
         if isFirst {
-            appendSet(for: Self.cacheOnly)
+            appendSet(for: Self.nonReloadable)
             move(from: 0, to: setCount - 1, entries) { $0 != cache }
         } else if source != 0 {
             move(from: source, to: 0, entries) { $0 == cache }
@@ -219,20 +221,20 @@ struct EvictionOrder: ~Copyable {
 
     /// Whether a sketch or the table of removal causes needs resizing.
     @inline(__always)
-    var isResizeDue: Bool { removalCauses.isResizeDue || kind != .lru && isSomeResizeDue }
+    var isResizeDue: Bool { removalCauses.isResizeDue || kind != .lru && isSketchResizeDue }
 
-    private var isSomeResizeDue: Bool {
+    private var isSketchResizeDue: Bool {
         for position in 0..<setCount where sets[position].isResizeDue { return true }
         return false
     }
 
     /// Calls ``resize(_:)``, unless the previous resize failed for lack of memory. In that case the next sweep makes room and retries.
     mutating func resizeUnlessRefused(_ memory: BudgetedMemory) {
-        if !isRefused { resize(memory) }
+        if !didResizeFail { resize(memory) }
     }
 
     /// Discards the size estimates after the limit was lowered, so that the tables can shrink to fit the current entries.
-    mutating func expectNothing() {
+    mutating func resetSizeEstimate() {
         removalCauses.resetSizeEstimate()
         for position in 0..<setCount { sets[position].resetSizeEstimate() }
     }
@@ -244,7 +246,7 @@ struct EvictionOrder: ~Copyable {
         for position in 0..<setCount where sets[position].isResizeDue {
             if !sets[position].resize(memory) { isGranted = false }
         }
-        isRefused = !isGranted
+        didResizeFail = !isGranted
         return isGranted
     }
 
@@ -254,7 +256,7 @@ struct EvictionOrder: ~Copyable {
     /// The bytes charged for the additional sets of lists, and for the heap memory of the sketches and the table of removal causes.
     var heapCharge: Int {
         let bytes = (0..<setCount).reduce(removalCauses.bytes) { $0 + sets[$1].bytes }
-        return BudgetedMemory.heapCharge(bytes - pages * LineTable.pieceBytes) + owners.count * Self.setCharge
+        return BudgetedMemory.heapCharge(bytes - pages * LineTable.pieceBytes) + setCaches.count * Self.setCharge
     }
 
     /// The lists of all sets, for the invariant check.
@@ -289,7 +291,7 @@ struct BudgetedMemory: PolicyMemory {
 
     func allocateLines(bytes: Int) -> UnsafeMutableRawPointer? {
         if bytes == Arena.pageBytes {
-            let page = arena.pointee.take(budget.pointee)
+            let page = arena.pointee.allocatePage(budget.pointee)
             return page == 0 ? nil : arena.pointee.base + Int(page) * Arena.pageBytes
         }
         return allocate(bytes: bytes)

@@ -9,7 +9,7 @@ struct FixedLayout {
     let roots: Int
     private let slotBytes: Int
     private let seqLockOffset: Int
-    private let tables: Int
+    private let tablesOffset: Int
     let bytes: Int
 
     private static let tableBytes = (TimerWheel.tableBytes + Slab.tableBytes + EvictionOrder.tableBytes + 63) & ~63
@@ -21,8 +21,8 @@ struct FixedLayout {
         roots = max(shards, min(1024, max(128, ByteStore.powerOfTwo(atMost: limit >> 13))))
         slotBytes = SlotTable.tableBytes(slots: Slot.count / shards, watermarksPerSlot: watermarksPerSlot)
         seqLockOffset = (roots * 4 + 127) & ~127
-        tables = seqLockOffset + shards * SeqLock.bytes
-        bytes = (tables + shards * (Self.tableBytes + slotBytes) + 4095) & ~4095
+        tablesOffset = seqLockOffset + shards * SeqLock.bytes
+        bytes = (tablesOffset + shards * (Self.tableBytes + slotBytes) + 4095) & ~4095
     }
 
     /// The root for a hash is `hash >> rootShift`.
@@ -36,10 +36,10 @@ struct FixedLayout {
 
     /// Creates a shard. `fixed` must point to ``bytes`` zeroed bytes that outlive it.
     func shard(
-        _ number: Int, fixed: UnsafeMutableRawPointer, shared: StoreShared, policy: PolicyKind, isExact: Bool, entriesExpected: Int
+        _ number: Int, fixed: UnsafeMutableRawPointer, shared: StoreShared, policy: PolicyKind, isExactLRU: Bool, entriesExpected: Int
     ) -> Shard {
         let seqLock = SeqLock(seqLocks(fixed) + number * SeqLock.bytes)
-        let table = fixed + tables + number * (Self.tableBytes + slotBytes)
+        let table = fixed + tablesOffset + number * (Self.tableBytes + slotBytes)
         let (slots, ranges) = (Slot.count / shards, roots / shards)
         let entries = EntryMemory(base: shared.arena.pointee.base)
         return Shard(
@@ -49,7 +49,8 @@ struct FixedLayout {
             ),
             slab: Slab(arena: shared.arena, budget: shared.budget, table: table),
             order: EvictionOrder(
-                policy, isExact: isExact, entriesExpected: entriesExpected, published: seqLock.era, table: table + Slab.tableBytes),
+                policy, isExactLRU: isExactLRU, entriesExpected: entriesExpected, hitFilter: seqLock.hitFilter,
+                table: table + Slab.tableBytes),
             wheel: TimerWheel(table: table + Slab.tableBytes + EvictionOrder.tableBytes, now: Tick(0)),
             slots: SlotTable(
                 slots: number * slots..<(number + 1) * slots, watermarksPerSlot: watermarksPerSlot, table: table + Self.tableBytes))

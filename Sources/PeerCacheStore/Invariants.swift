@@ -12,7 +12,7 @@ extension ByteStore {
         var orderBytes = 0
         var usage: [UInt16: CacheUsage] = [:]
         for number in 0..<shardCount {
-            let recount = cells[number].withLock { $0.recount() }
+            let recount = lockedShards[number].withLock { $0.recount() }
             if let problem = recount.problem { return "shard \(number): \(problem)" }
             usedPages += recount.pages
             tombstoneBytes += recount.tombstoneBytes

@@ -37,7 +37,8 @@ struct MissRatioEstimator: ~Copyable {
         threshold = Atomic(.max / Self.initialSamplingInterval)
         models = Lock(
             SampledKeys(
-                countMax: Self.keys(limit: limit), policy: policy, room: ModelCapacities(half: limit / 2, same: limit, double: 2 * limit)))
+                countMax: Self.keys(limit: limit), policy: policy,
+                capacities: ModelCapacities(half: limit / 2, same: limit, double: 2 * limit)))
     }
 
     static func charge(limit: Int) -> Int { MallocSize.charge((keys(limit: limit) + 1) * keyBytes + sketchBytes) }
@@ -61,7 +62,7 @@ struct MissRatioEstimator: ~Copyable {
             while models.isFull, samplingThreshold > 1 {
                 samplingThreshold /= 2
                 threshold.store(samplingThreshold, ordering: .relaxed)
-                models.keep(below: samplingThreshold)
+                models.retain(below: samplingThreshold)
             }
             models.recordWrite(UInt32(truncatingIfNeeded: hash), samplingThreshold, cost: cost, expiry: expiry, explicit: explicit)
         }
@@ -74,10 +75,10 @@ struct MissRatioEstimator: ~Copyable {
     /// Returns the current estimate, and sets the capacities that the models use from now on.
     func estimate(_ room: ModelCapacities) -> MissRatioEstimate {
         models.withLock { models in
-            models.room = room
+            models.capacities = room
             // Writes only ever lower the sampling threshold. If the store has since lost keys and the sample is too small, start a new one.
             if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.initialSamplingInterval {
-                models.keep(below: 0)
+                models.retain(below: 0)
                 threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
             }
             return models.estimate
@@ -107,16 +108,16 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     private var used = 0
     private var free = 0
     private var count = 0
-    var room: ModelCapacities
+    var capacities: ModelCapacities
     private(set) var estimate = MissRatioEstimate()
 
     /// The bytes per key, including its list links and its share of the hash table.
     static let keyBytes = MemoryLayout<SampledKey>.stride + 3 * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
 
     /// - Parameter countMax: The maximum number of keys, which must not exceed 65,534.
-    init(countMax: Int, policy: PolicyKind, room: ModelCapacities) {
+    init(countMax: Int, policy: PolicyKind, capacities: ModelCapacities) {
         self.countMax = countMax
-        self.room = room
+        self.capacities = capacities
         let count = countMax + 1, chainCount = ByteStore.powerOfTwo(atMost: count)
         keys = .allocate(capacity: count)
         links = .allocate(capacity: 3 * count)
@@ -168,7 +169,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     mutating func recordWrite(_ hash: UInt32, _ samplingThreshold: UInt32, cost: Int, expiry: Tick?, explicit: Bool) {
         var handle = find(hash)
         if handle == 0 {
-            guard let newHandle = take(hash) else { return }
+            guard let newHandle = addSample(hash) else { return }
             handle = newHandle
         }
         let costBefore = Int(keys[Int(handle)].cost)
@@ -190,7 +191,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     }
 
     /// Drops the keys that are no longer sampled after the threshold has been lowered.
-    mutating func keep(below samplingThreshold: UInt32) {
+    mutating func retain(below samplingThreshold: UInt32) {
         guard used > 0 else { return }
         for handle in 1...UInt32(used)
         where keys[Int(handle)].hash >= samplingThreshold && (0..<3).contains(where: { isResident(handle, in: $0) }) {
@@ -201,7 +202,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     /// Inserts a key into a model, even if its entry exceeds the model's scaled-down capacity, because it does fit into the real store.
     private mutating func insert(_ handle: UInt32, into model: Int, _ samplingThreshold: UInt32, explicit: Bool) {
         let entries = entries(model), cost = entries.cost(handle)
-        let costMax = Int(Double(room[model]) * Double(samplingThreshold) / Double(UInt32.max))
+        let costMax = Int(Double(capacities[model]) * Double(samplingThreshold) / Double(UInt32.max))
         while policies[model].cost + cost > costMax {
             let victim = policies[model].victim(incoming: cost, era: 0, entries)
             if victim == 0 { break }
@@ -225,7 +226,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         return UInt32(position)
     }
 
-    private mutating func take(_ hash: UInt32) -> UInt32? {
+    private mutating func addSample(_ hash: UInt32) -> UInt32? {
         let position: Int
         if free != 0 {
             position = free

@@ -25,25 +25,27 @@ package final class PageSource: Sendable {
     /// The system's page size, usually 4 KiB, but 16 or 64 KiB on some arm64 machines. Only whole pages can be decommitted.
     let pageBytes: Int
     private let requests = Atomic<Int>(0)
-    private let failing: Int?
+    private let failingRequest: Int?
 
     /// - Parameters:
-    ///   - failing: For tests, the zero-based number of a request that should fail.
+    ///   - failingRequest: For tests, the zero-based number of a request that should fail.
     ///   - pageBytes: For tests, a page size to simulate. It must be a multiple of the system's page size.
-    package init(failing: Int? = nil, pageBytes: Int? = nil) {
-        self.failing = failing
+    package init(failingRequest: Int? = nil, pageBytes: Int? = nil) {
+        self.failingRequest = failingRequest
         self.pageBytes = pageBytes ?? max(4096, Int(sysconf(Int32(_SC_PAGESIZE))))
     }
 
     /// The number of requests so far. Tests use it to choose a request that should fail.
     package var requestCount: Int { requests.load(ordering: .relaxed) }
 
-    private func fails() -> Bool { requests.wrappingAdd(1, ordering: .relaxed).oldValue == failing }
+    private func shouldFail() -> Bool { requests.wrappingAdd(1, ordering: .relaxed).oldValue == failingRequest }
 
     /// Reserves address space, aligned to 2 MiB, without committing memory.
     func reserve(_ bytes: Int) -> Reservation? {
         let rawBytes = bytes + Self.alignment
-        guard !fails(), let raw = mmap(nil, rawBytes, PROT_NONE, MAP_PRIVATE | Self.anonymous, -1, 0), raw != MAP_FAILED else { return nil }
+        guard !shouldFail(), let raw = mmap(nil, rawBytes, PROT_NONE, MAP_PRIVATE | Self.anonymous, -1, 0), raw != MAP_FAILED else {
+            return nil
+        }
         let aligned = (UInt(bitPattern: raw) + UInt(Self.alignment) - 1) & ~(UInt(Self.alignment) - 1)
         return Reservation(base: raw + Int(aligned - UInt(bitPattern: raw)), raw: raw, rawBytes: rawBytes)
     }
@@ -52,7 +54,7 @@ package final class PageSource: Sendable {
 
     /// Makes a range writable and zero-filled. Returns `false` if the system is out of memory.
     func commit(_ start: UnsafeMutableRawPointer, _ bytes: Int, huge: Bool = false) -> Bool {
-        guard !fails(), isPageStart(start), mprotect(start, bytes, PROT_READ | PROT_WRITE) == 0 else { return false }
+        guard !shouldFail(), isPageStart(start), mprotect(start, bytes, PROT_READ | PROT_WRITE) == 0 else { return false }
         #if os(Linux)
         if huge { madvise(start, bytes, MADV_HUGEPAGE) }
         #endif
@@ -60,7 +62,7 @@ package final class PageSource: Sendable {
     }
 
     /// Returns whether a decommitted range may be reused. No system call is needed, because the pages are faulted in on first access.
-    func recommit() -> Bool { !fails() }
+    func recommit() -> Bool { !shouldFail() }
 
     /// Disables huge pages for a 2 MiB extent, so that the system does not refill the holes that ``decommit(_:_:)`` leaves in it.
     func forbidHugePages(_ start: UnsafeMutableRawPointer, _ bytes: Int) {

@@ -60,7 +60,7 @@ struct RemovalCauseTable: ~Copyable {
     // MARK: Size
 
     @inline(__always)
-    mutating func expect(entries: Int) { if entries > entriesMax { entriesMax = entries } }
+    mutating func reserveCapacity(entries: Int) { if entries > entriesMax { entriesMax = entries } }
 
     mutating func resetSizeEstimate() { entriesMax = 0 }
 

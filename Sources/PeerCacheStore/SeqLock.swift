@@ -14,7 +14,7 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
 
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { address.assumingMemoryBound(to: Atomic<UInt64>.self) }
     @inline(__always)
-    var era: HitFilter { HitFilter(word: (address + 8).assumingMemoryBound(to: Atomic<UInt32>.self)) }
+    var hitFilter: HitFilter { HitFilter(word: (address + 8).assumingMemoryBound(to: Atomic<UInt32>.self)) }
 
     /// Runs a change to data that lock-free readers can reach. The caller must hold the shard's lock, and `body` should be short.
     @inline(__always)

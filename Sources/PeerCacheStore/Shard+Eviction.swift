@@ -25,7 +25,7 @@ extension Shard {
                     case .ready: return .ready
                     case .noMemory: break
                     case .crowded:
-                        drop(index.lowestStamp(request.hash), .evicted)
+                        drop(index.entryWithLowestStamp(request.hash), .evicted)
                         continue
                     }
                 }
@@ -118,7 +118,7 @@ extension Shard {
         guard let kinds = slab.closeEmptiest() else { return false }
         if kinds.chunks { moveChunks() }
         if kinds.entries { forEachEntry(inPagesFrom: slab.closed) { $0.moveEntry($1) } }
-        if kinds.index { index.leaveClosedPages(&slab, seqLock) }
+        if kinds.index { index.moveOutOfClosedPages(&slab, seqLock) }
         slab.finishClosing()
         return slab.pageCount < before
     }

@@ -11,15 +11,15 @@ extension Shard {
     /// The stamp is created after the allocation, because allocating may release the lock. Otherwise two writers of a key could get their
     /// stamps in one order and store their values in the other.
     /// - Parameters:
-    ///   - stamp: The write's stamp, or `nil` to call `mint` once with the key's latest known stamp.
+    ///   - stamp: The write's stamp, or `nil` to call `makeStamp` once with the key's latest known stamp.
     ///   - pending: The memory allocated by earlier attempts. It is empty again when the result is `.done`.
     ///   - mayWait: `false` if other shards cannot free any more memory. A write that does not fit is then discarded.
     ///   - mayChooseDonor: Whether to prefer evicting from a shard that has much older values.
     mutating func write(
         _ request: WriteRequest, stamp: Stamp?, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool,
-        mint: (Stamp) -> Stamp?
+        makeStamp: (Stamp) -> Stamp?
     ) -> WriteStep {
-        let step = attempt(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, mint: mint)
+        let step = attempt(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, makeStamp: makeStamp)
         if case .done = step, pending.chunk | pending.entry | pending.pieces != 0 { release(&pending) }
         return step
     }
@@ -27,13 +27,13 @@ extension Shard {
     @inline(__always)
     private mutating func attempt(
         _ request: WriteRequest, stamp: Stamp?, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool,
-        mint: (Stamp) -> Stamp?
+        makeStamp: (Stamp) -> Stamp?
     ) -> WriteStep {
         guard slots.isStored(request.id.slot.index) else { return .done(.notReplica, .zero) }
         now = request.now
         if wheel.isBehind(request.now) { _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, scanMax: 64) }
         var found = findUncleared(request)
-        if let stamp, let rejected = rejection(request, stamp, found, isMinted: false) { return .done(rejected, stamp) }
+        if let stamp, let rejected = rejection(request, stamp, found, isNewStamp: false) { return .done(rejected, stamp) }
 
         let isTooLarge =
             request.key.count > WriteRequest.keyBytesMax || request.contentBytes > shared.budget.pointee.valueBytesMax
@@ -47,8 +47,8 @@ extension Shard {
             }
         }
 
-        guard let writeStamp = stamp ?? mint(guardStamp(request, found)) else { return .done(.aborted, .zero) }
-        if stamp == nil, let rejected = rejection(request, writeStamp, found, isMinted: true) { return .done(rejected, writeStamp) }
+        guard let writeStamp = stamp ?? makeStamp(stampToExceed(request, found)) else { return .done(.aborted, .zero) }
+        if stamp == nil, let rejected = rejection(request, writeStamp, found, isNewStamp: true) { return .done(rejected, writeStamp) }
         // A tombstone without a source version would lose to every versioned write. Raise the watermark instead, to reject older stamps.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
             lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, writeStamp)
@@ -60,7 +60,7 @@ extension Shard {
             return .done(request.isExplicit ? .stored : .discarded, writeStamp)
         }
         let lifetime = request.expiry(writeStamp)
-        guard hasRoom, !isDead(lifetime) else { return discard(request, writeStamp, found) }
+        guard hasRoom, !isExpired(lifetime) else { return discard(request, writeStamp, found) }
         store(request, writeStamp, lifetime, found, &pending)
         publishAge()
         return .done(.stored, writeStamp)
@@ -77,28 +77,30 @@ extension Shard {
         return 0
     }
 
-    private func guardStamp(_ request: WriteRequest, _ found: UInt32) -> Stamp { found == 0 ? watermark(request.id) : entries[found].stamp }
+    private func stampToExceed(_ request: WriteRequest, _ found: UInt32) -> Stamp {
+        found == 0 ? watermark(request.id) : entries[found].stamp
+    }
 
     /// Returns the reason for rejecting a write, or `nil` if its source version and stamp allow it to proceed.
-    private mutating func rejection(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> WriteResult? {
-        switch compareVersions(request, stamp, found, isMinted: isMinted) {
+    private mutating func rejection(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isNewStamp: Bool) -> WriteResult? {
+        switch compareVersions(request, stamp, found, isNewStamp: isNewStamp) {
         case .older: return .superseded
         case .newer: return nil
         case nil: break
         }
-        let latest = guardStamp(request, found)
+        let latest = stampToExceed(request, found)
         if stamp > latest { return nil }
         if found != 0 { return stamp == latest ? .stored : .superseded }
         return .discarded
     }
 
-    private func isDead(_ lifetime: WriteRequest.Expiry) -> Bool { if case .expired = lifetime { true } else { false } }
+    private func isExpired(_ lifetime: WriteRequest.Expiry) -> Bool { if case .expired = lifetime { true } else { false } }
 
     private func isExpiredForAnyStamp(_ request: WriteRequest) -> Bool {
         switch request.content {
         case .value(_, let ttl, _): ttl.map { $0 <= .zero && request.staleWindow == 0 } ?? false
         case .absence(let ttl): ttl <= .zero
-        case .tombstone: isDead(request.expiry(.zero))
+        case .tombstone: isExpired(request.expiry(.zero))
         }
     }
 

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// Stores the entries of a range of slots. It is protected by its lock in ``ByteStore/cells``, and lock-free readers validate their reads
+/// Stores the entries of a range of slots. It is protected by its lock in ``ByteStore/lockedShards``, and lock-free readers validate their reads
 /// with ``seqLock`` (`ByteStore+Read.swift`).
 ///
 /// A shard never calls another shard. The shared state (arena, budget, caches and ages) is either atomic or has a lock that is always taken
@@ -72,11 +72,11 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     /// Returns the latest known stamp of a key that has no entry.
     func watermark(_ id: KeyID) -> Stamp {
-        max(transferWatermarks.watermark(id) ?? settledWatermark(id), shared.caches.pointee.watermark(id.cache.value))
+        max(transferWatermarks.watermark(id) ?? evictionWatermark(id), shared.caches.pointee.watermark(id.cache.value))
     }
 
     /// The eviction watermark that applies to a key unless its slot is being transferred.
-    func settledWatermark(_ id: KeyID) -> Stamp {
+    func evictionWatermark(_ id: KeyID) -> Stamp {
         let bucketWatermark = slots.watermark(id.bucket)
         return min(bucketWatermark, watermarks[id.cache.value] ?? bucketWatermark)
     }
@@ -106,7 +106,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
             counts.evictions += 1
             shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.addEviction()
         case .expired, .due: counts.expiries += 1
-        case .collected: counts.collections += 1
+        case .collected: counts.collectedTombstones += 1
         case .cleared, .discarded, .requested: break
         }
         remove(handle, isInWheel: reason != .due && entry.state.expires)
@@ -166,7 +166,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Returns whether a slot has neither entries nor watermarks, in O(entries in its first index blocks).
-    func isBlank(_ slot: Int) -> Bool {
+    func isEmpty(_ slot: Int) -> Bool {
         guard slots.hasNoWatermark(slot) else { return false }
         var cursor: UInt32? = UInt32(slot) << 18, isEmpty = true
         while isEmpty, let start = cursor { cursor = index.withHandles(ofSlot: slot, from: start) { isEmpty = $0.isEmpty } }
@@ -178,7 +178,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 struct ShardCounts: Sendable {
     var evictions = 0
     var expiries = 0
-    var collections = 0
+    var collectedTombstones = 0
     /// The number of entries, including tombstones.
     var entries = 0
     var tombstones = 0

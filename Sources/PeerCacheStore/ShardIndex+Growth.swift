@@ -11,19 +11,19 @@ extension ShardIndex {
         if hasRoom(hash) { return .ready }
         // A block moves to a larger size class when it grows. Compact, or the few remaining small blocks would pin a page in every class.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
-            leaveClosedPages(&slab, seqLock)
+            moveOutOfClosedPages(&slab, seqLock)
             slab.finishClosing()
         }
         for _ in 0..<64 {  // Each iteration adds lines or uses one more bit of the hash.
             if hasRoom(hash) { return .ready }
             let location = self.location(hash)
-            let room = location.word.isEmpty ? begin(location, &slab, seqLock) : grow(location, &slab, seqLock)
+            let room = location.word.isEmpty ? addBlock(location, &slab, seqLock) : grow(location, &slab, seqLock)
             if room != .ready { return room }
         }
         return .crowded
     }
 
-    private func begin(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
+    private func addBlock(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         guard let block = allocate(lines: 2, &slab) else { return .noMemory }
         // Find the largest aligned range of empty words around the position.
         var (start, size) = (location.position, 1)
@@ -98,9 +98,9 @@ extension ShardIndex {
             handles.swapAt(split, position)
             split += 1
         }
-        let lower = half(handles, 0..<split, &slab)
+        let lower = buildHalf(handles, 0..<split, &slab)
         guard lower.room == .ready else { return lower.room }
-        let upper = half(handles, split..<handles.count, &slab)
+        let upper = buildHalf(handles, split..<handles.count, &slab)
         guard upper.room == .ready else {
             if !lower.block.isEmpty { slab.free(lower.block.item) }
             return upper.room
@@ -114,7 +114,7 @@ extension ShardIndex {
         return .ready
     }
 
-    private func half(
+    private func buildHalf(
         _ handles: UnsafeMutableBufferPointer<UInt32>, _ range: Range<Int>, _ slab: inout Slab
     ) -> (room: Room, block: IndexWord) {
         build(UnsafeMutableBufferPointer(rebasing: handles[range]), linesMin: Self.lines(for: range.count), &slab)
@@ -182,7 +182,7 @@ extension ShardIndex {
 
     // MARK: Moving blocks out of closed pages
 
-    func leaveClosedPages(_ slab: inout Slab, _ seqLock: SeqLock) {
+    func moveOutOfClosedPages(_ slab: inout Slab, _ seqLock: SeqLock) {
         var hash = hashes.lowerBound
         while hash < hashes.upperBound {
             let start = UInt32(truncatingIfNeeded: hash)
@@ -208,7 +208,7 @@ extension ShardIndex {
         var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
         while location.word.isDirectory {
             if UInt64(hash) & ((1 << UInt64(location.shift)) - 1) == 0 { body(location) }
-            location = inside(location.word, location, hash)
+            location = childLocation(location.word, location, hash)
         }
     }
 

@@ -61,12 +61,12 @@ struct ShardIndex {
     func location(_ hash: UInt32) -> Location {
         let first = Int(hash &>> rootShift) &- firstRoot
         var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
-        while case let word = location.word, word.isDirectory { location = inside(word, location, hash) }
+        while case let word = location.word, word.isDirectory { location = childLocation(word, location, hash) }
         return location
     }
 
     /// Returns the location for a hash inside the directory that `location` points to.
-    func inside(_ directory: IndexWord, _ location: Location, _ hash: UInt32) -> Location {
+    func childLocation(_ directory: IndexWord, _ location: Location, _ hash: UInt32) -> Location {
         let shift = location.shift &- UInt32(directory.depth)
         let position = Int(hash &>> shift) & ((1 &<< directory.depth) &- 1)
         return Location(
@@ -231,7 +231,7 @@ struct ShardIndex {
     }
 
     /// Returns the entry with the lowest stamp in the lines that this hash probes, or 0 if they are empty.
-    func lowestStamp(_ hash: UInt32) -> UInt32 {
+    func entryWithLowestStamp(_ hash: UInt32) -> UInt32 {
         let block = block(hash)
         guard !block.isEmpty else { return 0 }
         var lowest: UInt32 = 0

@@ -77,7 +77,7 @@ struct Slab: ~Copyable {
     }
 
     private mutating func addPage(_ sizeClass: UInt8) -> Bool {
-        let page = arena.pointee.take(budget.pointee)
+        let page = arena.pointee.allocatePage(budget.pointee)
         guard page != 0 else { return false }
         let state = classes + Int(sizeClass)
         record(page).pointee = PageRecord(free: PageRecord.none, sizeClass: sizeClass)

@@ -41,7 +41,7 @@ struct SlotTable: ~Copyable {
         storedBits[word] = storedBits[word] | 1 << UInt64(slot & 63)  // Swift 6.3.1 fails on `|=` under Thread Sanitizer.
     }
 
-    mutating func adoptAll() {
+    mutating func adoptAllSlots() {
         for word in 0..<slots.count / 64 { storedBits[word] = .max }
     }
 

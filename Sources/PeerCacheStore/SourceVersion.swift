@@ -18,7 +18,7 @@ extension ByteStore {
 
     /// Declares that the cache's values begin with a ``SourceVersion``. Call this before the first write.
     package func setVersioned(_ cache: CacheIndex) {
-        shared.caches.pointee.cell(cache.value)?.pointee.isVersioned.store(true, ordering: .relaxed)
+        shared.caches.pointee.state(cache.value)?.pointee.isVersioned.store(true, ordering: .relaxed)
     }
 
     /// Like ``entryInfo(_:_:)``, but also reads the entry's source version.
@@ -60,8 +60,8 @@ extension Shard {
     /// Compares a write's source version with the stored entry's version. Returns `nil` if the stamps must decide.
     ///
     /// If the older version has the newer stamp, the watermark is raised above both stamps, so that the older version cannot return later.
-    /// - Parameter isMinted: Whether the stamp was just created, which means that no other peer has this write.
-    mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> VersionComparison? {
+    /// - Parameter isNewStamp: Whether the stamp was just created, which means that no other peer has this write.
+    mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isNewStamp: Bool) -> VersionComparison? {
         // A "not found" result has no version. If it replaced a versioned tombstone, older versions could be stored again.
         if case .absence = request.content, found != 0, entries[found].state.isTombstone, sourceVersion(entries[found]) > 0 {
             return .older
@@ -70,7 +70,7 @@ extension Shard {
         else { return nil }
         let (stored, storedStamp) = (sourceVersion(entries[found]), entries[found].stamp)
         if new < stored {
-            if stamp > storedStamp, !isMinted { raiseWatermark(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
+            if stamp > storedStamp, !isNewStamp { raiseWatermark(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
             return .older
         }
         guard new > stored, stamp <= storedStamp, stamp > shared.caches.pointee.watermark(request.id.cache.value) else { return nil }

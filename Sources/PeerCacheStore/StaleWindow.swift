@@ -8,11 +8,11 @@ internal import Synchronization
 extension ByteStore {
     /// Sets how long the cache's values are kept after their TTL has ended, in ticks of 64 ms. Call this before the first write.
     package func setStaleWindow(_ cache: CacheIndex, ticks: UInt32) {
-        shared.caches.pointee.cell(cache.value)?.pointee.staleWindow.store(ticks, ordering: .relaxed)
+        shared.caches.pointee.state(cache.value)?.pointee.staleWindow.store(ticks, ordering: .relaxed)
     }
 
     package func staleWindow(of cache: CacheIndex) -> UInt32 {
-        shared.caches.pointee.cell(cache.value)?.pointee.staleWindow.load(ordering: .relaxed) ?? 0
+        shared.caches.pointee.state(cache.value)?.pointee.staleWindow.load(ordering: .relaxed) ?? 0
     }
 
     /// Records that the loader found no value. The entry has the stamp of the load's lease, so a newer write replaces it but an older load

@@ -9,7 +9,7 @@ struct StoreShared {
     let ages: UnsafeMutablePointer<ShardAges>
     let arena: UnsafeMutablePointer<Arena>
     let tags: UnsafeMutablePointer<TagRemovalLog>
-    let sample: UnsafeMutablePointer<MissRatioEstimator>
+    let estimator: UnsafeMutablePointer<MissRatioEstimator>
 
     init(limit: Int, shards: Int, policy: PolicyKind, arena: consuming Arena) {
         self.arena = .allocate(initializedTo: arena)
@@ -17,7 +17,7 @@ struct StoreShared {
         caches = .allocate(initializedTo: CacheTable(shards: shards))
         ages = .allocate(initializedTo: ShardAges(shards: shards))
         tags = .allocate(initializedTo: TagRemovalLog())
-        sample = .allocate(initializedTo: MissRatioEstimator(limit: limit, policy: policy))
+        estimator = .allocate(initializedTo: MissRatioEstimator(limit: limit, policy: policy))
     }
 
     func deallocate() {
@@ -26,7 +26,7 @@ struct StoreShared {
         ages.deinitialize(count: 1).deallocate()
         arena.deinitialize(count: 1).deallocate()
         tags.deinitialize(count: 1).deallocate()
-        sample.deinitialize(count: 1).deallocate()
+        estimator.deinitialize(count: 1).deallocate()
     }
 }
 
@@ -50,8 +50,8 @@ struct ShardAges: ~Copyable {
 
     /// A writer evicts from another shard only if that shard's oldest value is older than this many ticks, or about four seconds.
     private static let marginTicks: Int32 = 64
-    /// Evicting from another shard also requires `otherAge > factor * ownAge`, where each age is that of the shard's oldest value.
-    private static let factor: Int32 = 2
+    /// Evicting from another shard also requires `otherAge > ageFactor * ownAge`, where each age is that of the shard's oldest value.
+    private static let ageFactor: Int32 = 2
     private static let scanMax = 8
 
     private let count: Int
@@ -91,8 +91,8 @@ struct ShardAges: ~Copyable {
         guard count > 1 else { return nil }
         let ownAge = max(0, own.map { Tick($0.lastUse).distance(to: now) } ?? 0)
         var best: Int? = nil
-        guard ownAge <= Int32.max / Self.factor else { return nil }
-        var bestRank = (own?.isReloadable == true ? 1 as UInt64 : 0, max(Self.marginTicks, ownAge * Self.factor))
+        guard ownAge <= Int32.max / Self.ageFactor else { return nil }
+        var bestRank = (own?.isReloadable == true ? 1 as UInt64 : 0, max(Self.marginTicks, ownAge * Self.ageFactor))
         for _ in 0..<min(count, Self.scanMax) {
             hand = hand &+ 1 >= count ? 0 : hand &+ 1
             let word = oldest[hand].load(ordering: .relaxed)

@@ -112,9 +112,9 @@ package struct CacheUsage: Hashable, Sendable {
 package struct StoreStatistics: Hashable, Sendable {
     package var limit = 0
     /// The bytes that count against the limit, which are the fixed tables and the committed pages.
-    package var counted = 0
+    package var usedBytes = 0
     /// The bytes used by values and tombstones, as in ``CacheUsage/bytes``.
-    package var charged = 0
+    package var entryBytes = 0
     /// The number of values, without tombstones.
     package var entries = 0
     package var tombstones = 0
@@ -123,5 +123,5 @@ package struct StoreStatistics: Hashable, Sendable {
     /// The number of entries that were dropped because they expired, including tombstones.
     package var expiries = 0
     /// The number of tombstones that were dropped early because tombstones exceeded 5 % of the limit.
-    package var collections = 0
+    package var collectedTombstones = 0
 }

@@ -157,7 +157,7 @@ package final class TagRemovalLog: Sendable {
     /// Whether all tagged values of a cache have already been dropped up to this clock.
     func hasDroppedAll(in cache: CacheIndex, through clock: UInt64) -> Bool { state.withLock { $0.caches[cache]?.dropped ?? 0 } >= clock }
 
-    func noteDroppedAll(in cache: CacheIndex, through clock: UInt64) {
+    func recordDroppedAll(in cache: CacheIndex, through clock: UInt64) {
         state.withLock { $0.caches[cache, default: CacheClocks()].dropped = max($0.caches[cache]?.dropped ?? 0, clock) }
     }
 

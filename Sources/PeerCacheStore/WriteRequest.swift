@@ -4,8 +4,8 @@ internal import PeerCacheCore
 struct WriteRequest {
     enum Content {
         case value(UnsafeRawBufferPointer, ttl: Duration?, WriteKind)
-        /// A removal that expires at `keep`. Its bytes are either empty or a ``SourceVersion``.
-        case tombstone(UnsafeRawBufferPointer, keep: Tick)
+        /// A removal that expires at `keepUntil`. Its bytes are either empty or a ``SourceVersion``.
+        case tombstone(UnsafeRawBufferPointer, keepUntil: Tick)
         /// The loader found no value.
         case absence(ttl: Duration)
     }

@@ -30,7 +30,7 @@ extension CachePeer {
         }
         let peer = try CachePeer(configuration: configuration, clock: clusterClock ?? ClusterClock())
         peer.startStandalone()
-        clock?.watch(peer.clockWatcher)
+        clock?.watch(peer.clockAdvanceHandler)
         return peer
     }
 }

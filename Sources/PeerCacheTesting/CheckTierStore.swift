@@ -29,10 +29,10 @@ public func checkTierStore(_ store: some TierStore) async throws {
 /// The individual checks that `checkTierStore` runs.
 private struct TierStoreCheck<Store: TierStore>: Sendable {
     let store: Store
-    private let names = TierNames(cluster: "check", cache: "\(UInt64.random(in: .min ... .max))")
+    private let names = TierKeyFormat(cluster: "check", cache: "\(UInt64.random(in: .min ... .max))")
 
     private func entry(_ key: [UInt8], _ clock: UInt64, _ value: [UInt8]? = nil, origin: UInt32 = 1) -> TierEntry {
-        let content: TierRecord.Content = value.map { .value($0, end: nil, types: 0, state: 0) } ?? .removal
+        let content: TierRecord.Content = value.map { .value($0, expiresAt: nil, typeFingerprint: 0, datasetHash: 0) } ?? .removal
         let record = TierRecord(Stamp(clock: clock, origin: origin), content)
         return TierEntry(key: names.entry(key), value: record.bytes, lifetime: .seconds(60))
     }

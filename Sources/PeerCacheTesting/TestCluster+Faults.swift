@@ -12,12 +12,12 @@ extension TestCluster {
     }
 
     /// Stops a peer gracefully, as a deploy does, so that it hands off its keys first.
-    public func stop(_ peer: CachePeer) async throws { try await end(peer) { await $0.stop() } }
+    public func stop(_ peer: CachePeer) async throws { try await remove(peer) { await $0.stop() } }
 
     /// Kills a peer as `kill -9` does. Its connections break, and values that only it stored are lost.
-    public func kill(_ peer: CachePeer) async throws { try await end(peer) { await $0.kill() } }
+    public func kill(_ peer: CachePeer) async throws { try await remove(peer) { await $0.kill() } }
 
-    private func end(_ peer: CachePeer, _ end: (TestMember) async -> Void) async throws {
+    private func remove(_ peer: CachePeer, _ end: (TestMember) async -> Void) async throws {
         let member = try member(peer), id = peer.id
         state.withLock { state in
             state.members.removeAll { $0 === member }

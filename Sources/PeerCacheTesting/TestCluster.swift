@@ -42,7 +42,7 @@ public func withTestCluster<Result: Sendable>(
     guard 1...50 ~= count else { throw TestClusterError(description: "Cannot create a cluster of \(count) peers; use 1...50.") }
     let cluster = TestCluster(configure, prepare)
     return try await withThrowingTaskGroup(of: Void.self) { group in
-        defer { cluster.end() }
+        defer { cluster.killAll() }
         group.addTask { await cluster.run() }
         // The first peer must be listening before the others can discover it.
         _ = try await cluster.add(1)
@@ -74,13 +74,13 @@ public final class TestCluster: Sendable {
     let state = Lock(State())
     private let configure: @Sendable (inout CachePeerConfiguration) -> Void
     private let prepare: @Sendable (CachePeer) -> Void
-    private let starts: AsyncStream<TestMember>, starter: AsyncStream<TestMember>.Continuation
+    private let newMembers: AsyncStream<TestMember>, newMembersContinuation: AsyncStream<TestMember>.Continuation
 
     fileprivate init(
         _ configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void, _ prepare: @escaping @Sendable (CachePeer) -> Void
     ) {
         (self.configure, self.prepare) = (configure, prepare)
-        (starts, starter) = AsyncStream.makeStream()
+        (newMembers, newMembersContinuation) = AsyncStream.makeStream()
     }
 
     /// The peers that have not been stopped or killed, in the order in which they were added.
@@ -93,13 +93,13 @@ public final class TestCluster: Sendable {
     /// Runs each peer in a child task until the cluster ends.
     fileprivate func run() async {
         await withDiscardingTaskGroup { group in
-            for await member in starts { group.addTask { await member.run() } }
+            for await member in newMembers { group.addTask { await member.run() } }
         }
     }
 
-    fileprivate func end() {
-        starter.finish()
-        for member in members { member.end() }
+    fileprivate func killAll() {
+        newMembersContinuation.finish()
+        for member in members { member.beginKill() }
     }
 
     /// Starts `count` new peers and waits until they are listening.
@@ -108,7 +108,7 @@ public final class TestCluster: Sendable {
         state.withLock { $0.members += added }
         // Apply the partitions before the new peers start discovery, and again once their addresses are known.
         applyPartitions()
-        for member in added { starter.yield(member) }
+        for member in added { newMembersContinuation.yield(member) }
         try await wait(for: "the new peers to listen") { added.allSatisfy(\.peer.hasStarted) }
         applyPartitions()
         return added
@@ -130,7 +130,7 @@ public final class TestCluster: Sendable {
         configure(&configuration)
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.advertise = nil
-        configuration.discovery = .custom(Addresses { [weak self] in self?.peers.compactMap(\.address) ?? [] })
+        configuration.discovery = .custom(ClosureDiscovery { [weak self] in self?.peers.compactMap(\.address) ?? [] })
         let eventLoops: any EventLoopGroup = CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup(numberOfThreads: 1)
         configuration.eventLoopGroup = eventLoops
         let clock = clock
@@ -140,7 +140,7 @@ public final class TestCluster: Sendable {
         do {
             let peer = try CachePeer(configuration: configuration, clock: clusterClock)
             prepare(peer)
-            clock.watch(peer.clockWatcher)
+            clock.watch(peer.clockAdvanceHandler)
             return TestMember(peer, eventLoops)
         } catch {
             eventLoops.shutdownGracefully { _ in }
@@ -148,10 +148,10 @@ public final class TestCluster: Sendable {
         }
     }
 
-    private struct Addresses: PeerDiscovery {
-        let now: @Sendable () -> [String]
+    private struct ClosureDiscovery: PeerDiscovery {
+        let addresses: @Sendable () -> [String]
 
-        func peers() async throws -> [String] { now() }
+        func peers() async throws -> [String] { addresses() }
     }
 
     // MARK: Waiting

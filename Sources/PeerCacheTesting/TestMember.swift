@@ -10,7 +10,7 @@ internal import ServiceLifecycle
 final class TestMember: Sendable {
     private struct State {
         /// The semaphore that blocks the event loop while the peer is paused.
-        var gate: DispatchSemaphore?
+        var pauseSemaphore: DispatchSemaphore?
         var hasEnded = false
         var failure: (any Error)?
     }
@@ -18,7 +18,7 @@ final class TestMember: Sendable {
     let peer: CachePeer
     private let eventLoops: any EventLoopGroup
     private let services: ServiceGroup
-    private let kills: AsyncStream<Never>, killer: AsyncStream<Never>.Continuation
+    private let killSignal: AsyncStream<Never>, killContinuation: AsyncStream<Never>.Continuation
     private let changes = ChangeSignal()
     private let state = Lock(State())
 
@@ -27,7 +27,7 @@ final class TestMember: Sendable {
         self.peer = peer
         self.eventLoops = eventLoops
         services = ServiceGroup(configuration: ServiceGroupConfiguration(services: [peer], logger: peer.logger))
-        (kills, killer) = AsyncStream.makeStream()
+        (killSignal, killContinuation) = AsyncStream.makeStream()
     }
 
     /// Runs the peer until it stops or is killed.
@@ -38,7 +38,7 @@ final class TestMember: Sendable {
                 return nil
             }
             group.addTask {
-                for await _ in self.kills {}
+                for await _ in self.killSignal {}
                 return nil
             }
             var failure: (any Error)?
@@ -69,27 +69,27 @@ final class TestMember: Sendable {
 
     /// Simulates SIGKILL, and returns once the peer's port refuses connections.
     func kill() async {
-        end()
+        beginKill()
         await waitForEnd()
     }
 
     /// Kills the peer like ``kill()``, but does not wait.
-    func end() {
+    func beginKill() {
         peer.kill()
         resume()
-        killer.finish()
+        killContinuation.finish()
     }
 
     // MARK: Pausing
 
-    var isPaused: Bool { state.withLock { $0.gate != nil } }
+    var isPaused: Bool { state.withLock { $0.pauseSemaphore != nil } }
 
     /// Blocks the peer's event loop, and returns once it is blocked.
     func pause() async {
         let gate = DispatchSemaphore(value: 0)
         let isNew = state.withLock { state in
-            guard state.gate == nil, !state.hasEnded else { return false }
-            state.gate = gate
+            guard state.pauseSemaphore == nil, !state.hasEnded else { return false }
+            state.pauseSemaphore = gate
             return true
         }
         guard isNew else { return }
@@ -103,7 +103,7 @@ final class TestMember: Sendable {
     }
 
     func resume() {
-        let gate = state.withLock { $0.gate.take() }
+        let gate = state.withLock { $0.pauseSemaphore.take() }
         gate?.signal()
         (eventLoops as? any SimulatedEventLoop)?.setPaused(false)
     }

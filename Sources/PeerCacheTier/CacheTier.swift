@@ -3,12 +3,14 @@ package import PeerCacheEngine
 /// Connects one cache to the tier. The engine calls it to look up misses and to report writes.
 package final class CacheTier: BackingStore {
     package let tier: Tier
-    package let names: TierNames
+    package let keyFormat: TierKeyFormat
     /// When this peer registered the cache. This peer sees every later `removeAll`, and wrote no entries before this time.
     package let registeredAt: Stamp
 
     package init(_ tier: Tier, cache: String) {
-        (self.tier, names, registeredAt) = (tier, TierNames(cluster: tier.cluster.name, cache: cache), tier.cluster.mint(above: .zero))
+        (self.tier, keyFormat, registeredAt) = (
+            tier, TierKeyFormat(cluster: tier.cluster.name, cache: cache), tier.cluster.makeStamp(above: .zero)
+        )
     }
 
     // MARK: Writes
@@ -45,7 +47,7 @@ package final class CacheTier: BackingStore {
     /// write or removal wins, and because its original stamp may be below the eviction watermark.
     package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough {
         let cache = owner.cache
-        guard let result = await tier.read(key, of: cache, names) else { return .unknown }
+        guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
         guard case .record(let record) = result, case .value(let value, let end, let types, _) = record.content else {
             cache.counters.add(.tierMisses)
             return .miss
@@ -76,7 +78,7 @@ package final class CacheTier: BackingStore {
 
 extension Tier {
     /// Reads a key's record, ignoring one that is invalid. Returns `nil` if the store is unavailable or may be stale for this key.
-    package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierReadResult? {
+    package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierKeyFormat) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
         let ownedKey = OwnedKey(key, of: cache)

@@ -43,7 +43,7 @@ package final class RedisTierStore: TierBackend {
             let writes = try await open()
             guard reads.datasetID == writes.datasetID else {
                 writes.connection.close()
-                throw ServerError(description: "two connections reached different servers: \(RedisAddress.oneServer)")
+                throw ServerError(description: "two connections reached different servers: \(RedisAddress.singleServerAdvice)")
             }
             replace(with: Connections(reads: reads.connection, writes: writes.connection, script: writes.script))
             return writes.datasetID
@@ -65,7 +65,7 @@ package final class RedisTierStore: TierBackend {
         // Read at most one byte more than the limit, which detects an oversized value without transferring all of it.
         for key in keys { commands.append(Array("GETRANGE".utf8), key, [UInt8(ascii: "0")], Array("\(valueBytesMax)".utf8)) }
         return try await connected().reads.send(commands).map { reply in
-            guard case .bytes(let bytes) = reply else { throw Self.problem(reply) }
+            guard case .bytes(let bytes) = reply else { throw Self.serverError(reply) }
             return bytes.isEmpty || bytes.count > valueBytesMax ? nil : bytes
         }
     }
@@ -80,7 +80,7 @@ package final class RedisTierStore: TierBackend {
         }
         var hasRoom = true
         let results = try await connections.writes.send(commands).map { reply in
-            guard case .integer(let code) = reply else { throw Self.problem(reply) }
+            guard case .integer(let code) = reply else { throw Self.serverError(reply) }
             if code == 2 { hasRoom = false }
             return code != 0
         }
@@ -112,7 +112,7 @@ package final class RedisTierStore: TierBackend {
             commands.append("DEL", "peercache:1:")
             commands.append("SCRIPT", "LOAD", Self.script)
             let replies = try await connection.send(commands)
-            if let error = replies.prefix(authCount).first(where: \.isError) { throw Self.problem(error) }
+            if let error = replies.prefix(authCount).first(where: \.isError) { throw Self.serverError(error) }
             let rest = replies.dropFirst(authCount)
             var info = try Self.info(rest.prefix(2))
             if Self.isCluster(info) {
@@ -121,8 +121,8 @@ package final class RedisTierStore: TierBackend {
                 info.merge(try Self.info(try await connection.send(clusterQuery))) { old, _ in old }
             }
             let datasetID = try Self.datasetID(info)
-            if let error = rest.dropFirst(2).first(where: \.isError) { throw Self.problem(error) }
-            guard case .bytes(let script)? = rest.last else { throw Self.problem(.null) }
+            if let error = rest.dropFirst(2).first(where: \.isError) { throw Self.serverError(error) }
+            guard case .bytes(let script)? = rest.last else { throw Self.serverError(.null) }
             return Opened(connection: connection, datasetID: datasetID, script: script)
         } catch {
             connection.close()
@@ -134,7 +134,7 @@ package final class RedisTierStore: TierBackend {
     package static func info(_ replies: some Sequence<RedisReply>) throws(ServerError) -> [Substring: Substring] {
         var info: [Substring: Substring] = [:]
         for reply in replies {
-            guard case .bytes(let bytes) = reply else { throw problem(reply) }
+            guard case .bytes(let bytes) = reply else { throw serverError(reply) }
             for line in String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline) {
                 guard let colon = line.firstIndex(of: ":") else { continue }
                 info[line[..<colon]] = line[line.index(after: colon)...]
@@ -148,28 +148,28 @@ package final class RedisTierStore: TierBackend {
     private static func isCluster(_ info: [Substring: Substring]) -> Bool { mode(info) == "cluster" }
 
     /// The separator between the `run_id` and the replication ID in a dataset ID.
-    static let replication = " master_replid:"
+    static let replicationIDSeparator = " master_replid:"
 
     /// Derives the dataset ID from `INFO`. It is different for each server and after each restart. The replication ID reveals that a server
     /// was temporarily a replica, after which it has another server's data under its old `run_id`.
     package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
-        if mode(info) == "sentinel" { throw ServerError(description: "this is a Sentinel: \(RedisAddress.oneServer)") }
+        if mode(info) == "sentinel" { throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)") }
         // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
         if isCluster(info), info["cluster_size"] != "1" {
-            throw ServerError(description: "this server is part of a cluster: \(RedisAddress.oneServer)")
+            throw ServerError(description: "this server is part of a cluster: \(RedisAddress.singleServerAdvice)")
         }
         if let role = info["role"], role != "master" {
-            throw ServerError(description: "this server is a replica: \(RedisAddress.oneServer)")
+            throw ServerError(description: "this server is a replica: \(RedisAddress.singleServerAdvice)")
         }
         switch (info["run_id"] ?? "", info["master_replid"] ?? "") {
         case ("", ""):
             throw ServerError(description: "INFO has neither run_id nor master_replid, so a rollback to older data could not be detected")
         case ("", let id), (let id, ""): return String(id)
-        case (let run, let replication): return "\(run)\(Self.replication)\(replication)"
+        case (let run, let replication): return "\(run)\(Self.replicationIDSeparator)\(replication)"
         }
     }
 
-    private static func problem(_ reply: RedisReply) -> ServerError {
+    private static func serverError(_ reply: RedisReply) -> ServerError {
         guard case .error(let text) = reply else { return ServerError(description: "the server sent a reply of an unexpected type") }
         let advice =
             switch text.prefix(while: { $0 != " " }) {

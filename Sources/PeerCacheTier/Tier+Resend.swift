@@ -42,7 +42,9 @@ extension Tier {
     }
 
     private func resendAll(_ datasetID: String) async -> Bool {
-        guard caches.all.contains(where: { part(of: $0) != nil && replicator.store.usage(of: $0.index).entries > 0 }) else { return true }
+        guard caches.all.contains(where: { cacheTier(of: $0) != nil && replicator.store.usage(of: $0.index).entries > 0 }) else {
+            return true
+        }
         for slot in Slot.all where cluster.routing.placement.owner(of: slot) == cluster.me {
             // A slot that is being taken over may still receive newer entries.
             while replicator.availability(of: slot) != .owner || !replicator.lease.isHeld {
@@ -67,7 +69,7 @@ extension Tier {
         var changes: [(OwnedKey, Stamp)] = []
         for bucket in BucketIndex.all(of: slot) {
             _ = replicator.store.readBucket(bucket, now: cluster.clock.tick(), valueBytesMax: { 0 }) { id, key, info, _ in
-                guard info.stamp.milliseconds >= since, part(of: caches[id.cache]) != nil else { return }
+                guard info.stamp.milliseconds >= since, cacheTier(of: caches[id.cache]) != nil else { return }
                 changes.append((OwnedKey(cache: id.cache, bytes: Array(key)), info.stamp))
             }
         }

@@ -12,7 +12,7 @@ extension Tier {
     /// Ensures that each cache has a watermark in the current dataset, because its entries are invalid without one. The watermarks are also
     /// read periodically, because a full server evicts the least-read keys first.
     package func ensureWatermarks() {
-        let caches = caches.all.filter { part(of: $0) != nil }
+        let caches = caches.all.filter { cacheTier(of: $0) != nil }
         // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
         let checkInterval = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
         let (checked, isMissing, datasetID) = state.withLock { state -> ([UntypedCache], Bool, String) in
@@ -34,12 +34,12 @@ extension Tier {
     }
 
     private func ensureWatermarks(_ caches: [UntypedCache], _ datasetID: String) async {
-        let keys = caches.compactMap { part(of: $0)?.names.watermarkKey }
+        let keys = caches.compactMap { cacheTier(of: $0)?.keyFormat.watermarkKey }
         guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
-            let stored = TierWatermark(value, in: datasetID), now = cluster.mint(above: .zero)
+            let stored = TierWatermark(value, in: datasetID), now = cluster.makeStamp(above: .zero)
             // The clock may have moved backwards since the cache was registered.
-            let since = min(part(of: cache)?.registeredAt ?? now, now)
+            let since = min(cacheTier(of: cache)?.registeredAt ?? now, now)
             let isOtherDataset = state.withLock { state in
                 guard state.datasetID == datasetID else { return false }
                 let known = state.watermarks[cache.index]
@@ -108,21 +108,21 @@ extension Tier {
     private func flush(_ batch: Outbox.Batch, _ watermarks: [CacheIndex: TierWatermark]) async -> Bool {
         let caches = caches.byIndex
         // A newly registered cache has no watermark yet. The batch is retried once it has one.
-        guard batch.changes.allSatisfy({ watermarks[$0.key.cache] != nil || part(of: caches[$0.key.cache]) == nil }) else {
+        guard batch.changes.allSatisfy({ watermarks[$0.key.cache] != nil || cacheTier(of: caches[$0.key.cache]) == nil }) else {
             ensureWatermarks()
             return false
         }
         var entries: [TierWrite] = [], byteCount = 0
         for clear in batch.clears {
-            guard let tier = part(of: caches[clear.cache]), let datasetID = watermarks[clear.cache]?.datasetID else { continue }
+            guard let tier = cacheTier(of: caches[clear.cache]), let datasetID = watermarks[clear.cache]?.datasetID else { continue }
             entries.append(
-                (key: tier.names.watermarkKey, value: TierRecord(clear.stamp, .watermark(state: datasetID)).bytes, lifetime: nil))
+                (key: tier.keyFormat.watermarkKey, value: TierRecord(clear.stamp, .watermark(datasetID: datasetID)).bytes, lifetime: nil))
         }
         for change in batch.changes {
-            guard let cache = caches[change.key.cache], let tier = part(of: cache), let watermark = watermarks[change.key.cache] else {
+            guard let cache = caches[change.key.cache], let tier = cacheTier(of: cache), let watermark = watermarks[change.key.cache] else {
                 continue
             }
-            let entry = entry(change, cache, tier.names, state: TierRecord.fingerprint(watermark.datasetID))
+            let entry = entry(change, cache, tier.keyFormat, datasetHash: TierRecord.fingerprint(watermark.datasetID))
             if byteCount + entry.value.count > Self.bytesMax, !entries.isEmpty {
                 guard await write(entries) else { return false }
                 (entries, byteCount) = ([], 0)
@@ -136,13 +136,14 @@ extension Tier {
 
     /// Builds the record for a changed key. A key with no local value gets a tombstone stamped just below the change, because the store may
     /// already have the new value. Tagged values also become tombstones, because only the peers know which tags were removed.
-    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierNames, state: UInt64) -> TierWrite {
+    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
         guard let found = cache.storedValue(change.hashedKey), found.tags.isEmpty else {
             return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
         }
         let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
-        let content = TierRecord.Content.value(Array(found.bytes.readableBytesView), end: end, types: cache.typeFingerprint, state: state)
+        let content = TierRecord.Content.value(
+            Array(found.bytes.readableBytesView), expiresAt: end, typeFingerprint: cache.typeFingerprint, datasetHash: datasetHash)
         let lifetime = found.ttl.map { min($0, keepFor) } ?? keepFor
         return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }

@@ -6,7 +6,7 @@ package final class Tier: Plugin {
     /// A store operation that is in flight.
     fileprivate struct Call: Sendable {
         /// The operation's deadline, in monotonic nanoseconds.
-        let end: Int64
+        let deadline: Int64
         let fail: @Sendable () -> Void
         var task: UInt64?
     }
@@ -34,7 +34,7 @@ package final class Tier: Plugin {
         /// The routing at the last check for slots that this peer has taken over.
         package var routing: Routing?
         /// The reason for the last failure, so that a repeated failure is not logged as a warning again.
-        fileprivate var reason = ""
+        fileprivate var lastFailureReason = ""
     }
 
     package let store: any TierBackend
@@ -69,7 +69,7 @@ package final class Tier: Plugin {
     }
 
     /// Returns a cache's part of the tier, or nil if the cache does not use the tier.
-    func part(of cache: UntypedCache?) -> CacheTier? { cache?.backingStore as? CacheTier }
+    func cacheTier(of cache: UntypedCache?) -> CacheTier? { cache?.backingStore as? CacheTier }
 
     package var isUp: Bool { state.withLock { $0.link.isUp } }
 
@@ -89,7 +89,7 @@ package final class Tier: Plugin {
             let id: UInt64? = state.withLock { state in
                 guard state.link.isUp, !state.isStopped else { return nil }
                 state.lastCall += 1
-                state.calls[state.lastCall] = Call(end: ClusterClock.monotonicNanoseconds + timeLimit, fail: { waiter.resume(nil) })
+                state.calls[state.lastCall] = Call(deadline: ClusterClock.monotonicNanoseconds + timeLimit, fail: { waiter.resume(nil) })
                 return state.lastCall
             }
             guard let id else { return waiter.resume(nil) }
@@ -149,7 +149,7 @@ package final class Tier: Plugin {
         let now = ClusterClock.monotonicNanoseconds
         let (hasTimedOut, shouldConnect) = state.withLock { state in
             let hasTimedOut =
-                state.calls.contains { $0.value.end < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
+                state.calls.contains { $0.value.deadline < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
             return (hasTimedOut, !hasTimedOut && !state.isStopped && state.link.beginConnecting(at: now))
         }
         if hasTimedOut { return failed("the store did not respond in time") }
@@ -193,8 +193,8 @@ package final class Tier: Plugin {
     private func failed(_ reason: String, if isFirst: (State) -> Bool = { _ in true }) {
         let (calls, connecting, waiters, isNewFailure): ([Call], UInt64?, [Outbox.Waiter], Bool) = state.withLock { state in
             guard isFirst(state) else { return ([], nil, [], false) }
-            let isNewFailure = !state.isStopped && (state.link.isUp || state.reason != reason)
-            state.reason = reason
+            let isNewFailure = !state.isStopped && (state.link.isUp || state.lastFailureReason != reason)
+            state.lastFailureReason = reason
             state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: .random(in: 0..<1))
             defer { (state.calls, state.connecting) = ([:], nil) }
             return (Array(state.calls.values), state.connecting, state.outbox.releaseWaiters(), isNewFailure)

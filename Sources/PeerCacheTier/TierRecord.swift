@@ -9,10 +9,10 @@ package struct TierRecord: Sendable, Hashable {
         ///   - end: The expiry in milliseconds since 1970 by the cluster's clock, or `nil` if the value does not expire.
         ///   - types: The cache's `CacheTypes.fingerprint`.
         ///   - state: The ``TierRecord/fingerprint(_:)`` of the dataset ID. The value is invalid in any other dataset.
-        case value([UInt8], end: UInt64?, types: UInt32, state: UInt64)
+        case value([UInt8], expiresAt: UInt64?, typeFingerprint: UInt32, datasetHash: UInt64)
         /// A cache's watermark. All entries with the record's stamp or a lower one are invalid.
         /// - Parameter state: The dataset ID at the time of writing.
-        case watermark(state: String)
+        case watermark(datasetID: String)
     }
 
     package var stamp: Stamp
@@ -67,9 +67,9 @@ package struct TierRecord: Sendable, Hashable {
         switch bytes[21] {
         case 0:
             content = .value(
-                Array(rest), end: end == 0 ? nil : end, types: UInt32(truncatingIfNeeded: Self.number(bytes[22..<26])),
-                state: Self.number(bytes[26..<34]))
-        case Self.watermarkFlag: content = .watermark(state: String(decoding: rest, as: UTF8.self))
+                Array(rest), expiresAt: end == 0 ? nil : end, typeFingerprint: UInt32(truncatingIfNeeded: Self.number(bytes[22..<26])),
+                datasetHash: Self.number(bytes[26..<34]))
+        case Self.watermarkFlag: content = .watermark(datasetID: String(decoding: rest, as: UTF8.self))
         default: return nil
         }
     }
@@ -97,7 +97,7 @@ struct TierWatermark: Sendable, Hashable {
     init?(_ value: [UInt8]?, in currentID: String) {
         guard let record = value.flatMap(TierRecord.init), case .watermark(let storedID) = record.content else { return nil }
         // Peers running the previous release identify a Redis dataset by its `run_id` alone.
-        guard storedID == currentID || currentID.hasPrefix(storedID + RedisTierStore.replication) else { return nil }
+        guard storedID == currentID || currentID.hasPrefix(storedID + RedisTierStore.replicationIDSeparator) else { return nil }
         self.init(stamp: record.stamp, datasetID: storedID)
     }
 }

@@ -15,7 +15,7 @@ package final class ChangeSignal: Sendable {
     }
     private struct State {
         var waiters: [UInt64: Waiter] = [:]  // The wake-up order does not matter.
-        var next: UInt64 = 0
+        var lastID: UInt64 = 0
     }
     private let state = Lock(State())
 
@@ -42,11 +42,11 @@ package final class ChangeSignal: Sendable {
         if condition() { return true }
         guard ClusterClock.monotonicNanoseconds < deadlineNanoseconds else { return false }
         let id = state.withLock { state in
-            state.next += 1
-            state.waiters[state.next] = Waiter(hasChanged: true)  // Covers changes made before the waiter was registered.
-            return state.next
+            state.lastID += 1
+            state.waiters[state.lastID] = Waiter(hasChanged: true)  // Covers changes made before the waiter was registered.
+            return state.lastID
         }
-        let timer = deadlineNanoseconds == .max ? nil : Task { await self.end(id, at: deadlineNanoseconds) }
+        let timer = deadlineNanoseconds == .max ? nil : Task { await self.expire(id, at: deadlineNanoseconds) }
         defer {
             timer?.cancel()
             state.withLock { _ = $0.waiters.removeValue(forKey: id) }
@@ -55,7 +55,7 @@ package final class ChangeSignal: Sendable {
             while await nextChange(id) { if condition() { return true } }
             return condition()
         } onCancel: {
-            end(id)
+            expire(id)
         }
     }
 
@@ -75,12 +75,12 @@ package final class ChangeSignal: Sendable {
         }
     }
 
-    private func end(_ id: UInt64, at deadlineNanoseconds: Int64) async {
+    private func expire(_ id: UInt64, at deadlineNanoseconds: Int64) async {
         do { try await ClusterClock.sleep(for: .nanoseconds(deadlineNanoseconds - ClusterClock.monotonicNanoseconds)) } catch { return }
-        end(id)
+        expire(id)
     }
 
-    private func end(_ id: UInt64) {
+    private func expire(_ id: UInt64) {
         let continuation = state.withLock { state in
             state.waiters[id]?.isExpired = true
             return state.waiters[id]?.continuation.take()

@@ -40,7 +40,7 @@ package final class ClusterClock: Sendable {
     ) {
         self.wall = wall
         self.testClock = testClock
-        let now = Self.counted(Self.monotonicNanoseconds, testClock)
+        let now = Self.adjustedNanoseconds(Self.monotonicNanoseconds, testClock)
         let time = ClusterTime(now: now, wallMilliseconds: wall(), ageMilliseconds: ageMilliseconds)
         offset = Atomic(time.offset)
         self.time = Lock(time)
@@ -48,7 +48,7 @@ package final class ClusterClock: Sendable {
 
     /// Returns the monotonic time and the hybrid clock's reading. Takes one lock.
     package func now() -> Instant {
-        let now = Self.monotonicNanoseconds, adjusted = Self.counted(now, testClock)
+        let now = Self.monotonicNanoseconds, adjusted = Self.adjustedNanoseconds(now, testClock)
         return Instant(nanoseconds: now, hlc: time.withLock { $0.reading(at: adjusted) })
     }
 
@@ -60,12 +60,12 @@ package final class ClusterClock: Sendable {
     }
 
     /// Returns the monotonic time that drives ``time``, adjusted by the test clock if there is one.
-    private static func counted(_ now: Int64, _ testClock: TestClock?) -> Int64 {
+    private static func adjustedNanoseconds(_ now: Int64, _ testClock: TestClock?) -> Int64 {
         guard let testClock else { return now }
         return testClock.isFrozen ? testClock.advancedNanoseconds() : now &+ testClock.advancedNanoseconds()
     }
 
-    private var counted: Int64 { Self.counted(Self.monotonicNanoseconds, testClock) }
+    private var adjustedNanoseconds: Int64 { Self.adjustedNanoseconds(Self.monotonicNanoseconds, testClock) }
 
     /// Returns the hybrid clock's reading, which consists of milliseconds since 1970 and a counter.
     package func reading() -> UInt64 { now().hlc }
@@ -74,58 +74,60 @@ package final class ClusterClock: Sendable {
     package func tick() -> Tick { Tick(milliseconds: reading() >> 16) }
 
     /// Returns a clock value that is greater than `clock` and than every value this peer has issued before.
-    package func mint(above clock: UInt64) -> UInt64 { time.withLock { $0.mint(above: clock, at: counted) } }
+    package func nextReading(above clock: UInt64) -> UInt64 { time.withLock { $0.nextReading(above: clock, at: adjustedNanoseconds) } }
 
-    /// Like ``mint(above:)``, but returns `nil` if the value is later than `limitMilliseconds`. The value itself is checked, so it stays
+    /// Like ``nextReading(above:)``, but returns `nil` if the value is later than `limitMilliseconds`. The value itself is checked, so it stays
     /// within the limit even if the thread is paused afterwards.
-    package func mint(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
-        let reading = mint(above: clock)
+    package func nextReading(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
+        let reading = nextReading(above: clock)
         return reading >> 16 > limitMilliseconds ? nil : reading
     }
 
     /// Whether a stamp is plausible, meaning that it is not too far in the future.
     package func accepts(_ stamp: Stamp) -> Bool {
-        let now = UInt64(max(0, counted / 1_000_000 &+ offset.load(ordering: .relaxed)))
+        let now = UInt64(max(0, adjustedNanoseconds / 1_000_000 &+ offset.load(ordering: .relaxed)))
         return HybridLogicalClock.isAcceptable(stamp.clock, wallMilliseconds: now, offsetMillisecondsMax: ClusterTime.offsetMillisecondsMax)
     }
 
     // MARK: Other peers
 
     /// Returns the weight of this peer's clock in a disagreement with another peer. See ``ClusterTime/weight(members:at:)``.
-    package func weight(members: Int) -> Int { time.withLock { $0.weight(members: members, at: counted) } }
+    package func weight(members: Int) -> Int { time.withLock { $0.weight(members: members, at: adjustedNanoseconds) } }
 
     /// Compares the local time with the time in another peer's hello. See ``ClusterTime/handleHello(_:_:weight:members:delay:at:wall:)``.
     package func compare(_ peer: PeerID, _ reading: UInt64, weight: Int, members: Int, delay: UInt64) -> ClusterTime.HandshakeResult {
-        _ = noteSuspension()
-        return change { $0.handleHello(peer, reading, weight: weight, members: members, delay: delay, at: counted, wall: wall) }
+        _ = detectSuspension()
+        return updateTime {
+            $0.handleHello(peer, reading, weight: weight, members: members, delay: delay, at: adjustedNanoseconds, wall: wall)
+        }
     }
 
     /// Merges the clock reading of a received frame. Returns `false` if the reading is too far ahead.
     package func merge(_ reading: UInt64) -> Bool {
-        func tryMerge() -> Bool { change { $0.merge(reading, at: counted) } }
-        return tryMerge() || noteSuspension() && tryMerge()
+        func tryMerge() -> Bool { updateTime { $0.merge(reading, at: adjustedNanoseconds) } }
+        return tryMerge() || detectSuspension() && tryMerge()
     }
 
     /// Adopts the cluster's time after a handshake showed that this peer's clock must be reset. See ``ClusterTime/restart(at:)``.
-    package func adoptClusterTime() -> Bool { change { $0.restart(at: counted) } }
+    package func adoptClusterTime() -> Bool { updateTime { $0.restart(at: adjustedNanoseconds) } }
 
-    /// The total nanoseconds for which the host has been suspended, as last observed by ``noteSuspension()``.
+    /// The total nanoseconds for which the host has been suspended, as last observed by ``detectSuspension()``.
     package var suspendedNanoseconds: Int64 { suspended.load(ordering: .relaxed) }
 
     /// Advances the clock by any time that the host was suspended, during which Linux stops the monotonic clock. Called ten times a second.
     /// - Returns: Whether the host was suspended since the last call.
-    package func noteSuspension() -> Bool {
+    package func detectSuspension() -> Bool {
         if testClock?.isFrozen == true { return false }
         let now = Self.suspendedNow, before = suspended.load(ordering: .relaxed)
         // The two system clocks are not read atomically, so a small difference does not count as a suspension.
         guard now &- before > 50_000_000, suspended.compareExchange(expected: before, desired: now, ordering: .relaxed).exchanged else {
             return false
         }
-        change { $0.skip(milliseconds: (now &- before) / 1_000_000) }
+        updateTime { $0.addSuspendedTime(milliseconds: (now &- before) / 1_000_000) }
         return true
     }
 
-    private func change<Result>(_ body: (inout ClusterTime) -> Result) -> Result {
+    private func updateTime<Result>(_ body: (inout ClusterTime) -> Result) -> Result {
         time.withLock { time in
             let before = time.offset, result = body(&time)
             if time.offset != before { offset.store(time.offset, ordering: .relaxed) }

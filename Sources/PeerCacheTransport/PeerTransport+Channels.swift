@@ -21,7 +21,7 @@ extension BindError {
 extension PeerTransport {
     /// Binds to the first free port in the configured range.
     func bind() async throws -> any Channel {
-        let first = configuration.bind.port, last = first.addingReportingOverflow(configuration.morePorts).partialValue
+        let first = configuration.bind.port, last = first.addingReportingOverflow(configuration.fallbackPortCount).partialValue
         for port in stride(from: first, to: last, by: 1) {
             do { return try await bind(port: port) } catch let error as BindError where error.isInUse {}
         }
@@ -39,7 +39,7 @@ extension PeerTransport {
                 .serverChannelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
                         channel.closeOnExec()
-                        try channel.pipeline.syncOperations.addHandler(AcceptPause { self.noteShortage($0) })
+                        try channel.pipeline.syncOperations.addHandler(AcceptPause { self.warnIfShortage($0) })
                     }
                 }
                 .serverChannelOption(.backlog, value: 256)
@@ -57,10 +57,10 @@ extension PeerTransport {
         channel.eventLoop.makeCompletedFuture {
             guard let id = admit(channel) else { throw ChannelError.ioOnClosedChannel }
             let handler = PeerChannelHandler(
-                id: id, owner: self, phase: .listening(ListenerHandshake(configuration.handshake), hasAnswered: false))
-            try configuration.tls?.secure(channel, isDialer: false) { self.mayAgree(with: $0) }
+                id: id, transport: self, phase: .listening(ListenerHandshake(configuration.handshake), hasAnswered: false))
+            try configuration.tls?.secure(channel, isDialer: false) { self.allowsKeyAgreement(with: $0) }
             try channel.pipeline.syncOperations.addHandler(handler)
-            Self.setLimits(channel)
+            Self.setSocketOptions(channel)
         }
     }
 
@@ -73,7 +73,7 @@ extension PeerTransport {
     private static let userTimeoutMilliseconds: ChannelOptions.Types.SocketOption.Value = 10_000
 
     /// Sets the socket options. If the system lacks an option, the only effect is slower gossip or later detection of a broken link.
-    private static func setLimits(_ channel: any Channel) {
+    private static func setSocketOptions(_ channel: any Channel) {
         channel.closeOnExec()
         #if canImport(Darwin)
         let optionNumber: CInt = 0x201
@@ -89,7 +89,7 @@ extension PeerTransport {
     func dial(_ id: ConnectionID, _ address: PeerAddress, _ expected: PeerID?, _ limit: Duration) {
         if isCutOff(from: address) { return report(id, .refused) }
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
-        state.withLock { $0.hellos[id] = OwnHello(bytes: handshake.hello) }
+        state.withLock { $0.hellos[id] = SentHello(bytes: handshake.hello) }
         // `limit` may be too short for the two extra round trips of a handshake over a slow link, so allow at least a second overall.
         let deadline = configuration.group.any().now + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
         connect(to: address, within: limit) { channel in
@@ -97,13 +97,13 @@ extension PeerTransport {
                 guard self.track(channel) else { throw ChannelError.ioOnClosedChannel }
                 try self.configuration.tls?.secure(channel, isDialer: true)
                 try channel.pipeline.syncOperations.addHandler(
-                    PeerChannelHandler(id: id, owner: self, phase: .dialing(handshake), deadline: deadline))
-                Self.setLimits(channel)
+                    PeerChannelHandler(id: id, transport: self, phase: .dialing(handshake), deadline: deadline))
+                Self.setSocketOptions(channel)
             }
         }.whenFailure { error in
-            _ = self.noteShortage(error)
+            _ = self.warnIfShortage(error)
             // Report the failure here, because the channel never became active and its handler will not.
-            let evidence = Evidence(error)
+            let evidence = Outcome(error)
             self.report(id, evidence == .resetByPeer ? .refused : evidence)
         }
     }
@@ -124,15 +124,15 @@ extension PeerTransport {
     }
 
     /// Returns whether the error is a resource shortage that prevents new connections, and if so logs a warning at most once a minute.
-    private func noteShortage(_ error: any Error) -> Bool {
+    private func warnIfShortage(_ error: any Error) -> Bool {
         guard let shortage = (error as? IOError)?.shortage else { return false }
-        if shouldWarn(lastWarnedAt: \.shortageNotedAt) { configuration.logger.warning("Cannot open more connections: \(shortage)") }
+        if shouldWarn(lastWarnedAt: \.shortageWarningAt) { configuration.logger.warning("Cannot open more connections: \(shortage)") }
         return true
     }
 
-    private func report(_ id: ConnectionID, _ evidence: Evidence) {
+    private func report(_ id: ConnectionID, _ evidence: Outcome) {
         state.withLock { $0.hellos[id] = nil }
-        onEvidence(id, evidence)
+        onOutcome(id, evidence)
         membership?.handle(.connection(id, evidence))
     }
 
@@ -154,13 +154,13 @@ extension PeerTransport {
         let key = ObjectIdentifier(channel)
         let isTracked = state.withLock { state in
             guard !state.isStopped else { return false }
-            state.children[key] = channel
+            state.channels[key] = channel
             return true
         }
         guard isTracked else { return false }
         checkDescriptors(opening: channel)
         channel.closeFuture.whenComplete { _ in
-            self.state.withLock { $0.children[key] = nil }
+            self.state.withLock { $0.channels[key] = nil }
             self.directory.changes.notify()
         }
         return true
@@ -183,7 +183,9 @@ extension PeerTransport {
     }
 
     /// Whether the rate limit allows the listener to perform an X25519 agreement with a client at this IP address.
-    func mayAgree(with host: String) -> Bool { admission.allowsKeyAgreement(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds) }
+    func allowsKeyAgreement(with host: String) -> Bool {
+        admission.allowsKeyAgreement(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds)
+    }
 
     /// Records that the listener is answering this hello, so that a dial that reached this process itself can be detected.
     func recordHello(_ hello: [UInt8]) {
@@ -227,7 +229,7 @@ extension PeerTransport {
     }
 
     /// Handles a closed channel. `connection` is `nil` if it was never established.
-    func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ evidence: Evidence) {
+    func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ evidence: Outcome) {
         if let connection { directory.remove(connection) }
         if connection?.role == .observer { return state.withLock { $0.observers -= 1 } }
         if connection != nil || !GossipMachine.isInbound(id) { report(id, evidence) }
@@ -236,7 +238,7 @@ extension PeerTransport {
     /// Compares the peer's clock with the local one, and requests a restart if this peer has to adopt the other's time.
     func compareClock(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
         let result = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
-        if result == .mustRestart { timeLossesContinuation.yield() }
+        if result == .mustRestart { clockResetsContinuation.yield() }
         return result
     }
 

@@ -36,7 +36,7 @@ extension PeerTransport {
 
     private func conserveDescriptors() {
         state.withLock { $0.isNearDescriptorLimit = true }
-        for connection in directory.everyConnection { connection.state.withLock { $0.direct = nil } }
+        for connection in directory.everyConnection { connection.state.withLock { $0.directSocket = nil } }
         guard shouldWarn(lastWarnedAt: \.descriptorWarningAt) else { return }
         configuration.logger.warning(
             "The process is close to its limit of open file descriptors and may crash if it reaches it; raise the limit (ulimit -n)",

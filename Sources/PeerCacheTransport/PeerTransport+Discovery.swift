@@ -20,7 +20,7 @@ extension PeerTransport {
     private func runDiscovery() async {
         guard let discovery = configuration.discovery else { return }
         var hasFailed = false
-        for await _ in resolutions {
+        for await _ in discoveryRequests {
             do {
                 let found = try await discover(using: discovery)
                 hasFailed = false

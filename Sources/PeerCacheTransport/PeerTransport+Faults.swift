@@ -8,7 +8,7 @@ extension PeerTransport {
     package func simulateCrash() {
         let (listener, children) = state.withLock { state in
             state.isStopped = true
-            return (state.listener, Array(state.children.values))
+            return (state.listener, Array(state.channels.values))
         }
         listener?.close(promise: nil)
         for channel in children { channel.close(promise: nil) }

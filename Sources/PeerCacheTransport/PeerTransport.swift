@@ -32,31 +32,31 @@ package final class PeerTransport: Sendable {
     package let views: AsyncStream<MembershipView>
     private let viewsContinuation: AsyncStream<MembershipView>.Continuation
     private let onEvent: EventHandler
-    let onEvidence: EvidenceHandler
-    let resolutions: AsyncStream<Void>
-    private let resolutionsContinuation: AsyncStream<Void>.Continuation
+    let onOutcome: OutcomeHandler
+    let discoveryRequests: AsyncStream<Void>
+    private let discoveryRequestsContinuation: AsyncStream<Void>.Continuation
     /// Yields when this peer must adopt the cluster's time, which is behind its own. The peer must then stop, call
     /// ``ClusterClock/adoptClusterTime()``, and restart with no data and a new ID.
     package let clockResets: AsyncStream<Void>
-    let timeLossesContinuation: AsyncStream<Void>.Continuation
+    let clockResetsContinuation: AsyncStream<Void>.Continuation
 
     /// Receives every membership event in order, on the membership's event loop and with no lock held. It must not block. The second
     /// argument returns the member list after the event.
     package typealias EventHandler = @Sendable (MembershipEvent, _ view: () -> MembershipView?) -> Void
 
     /// Receives the outcome of each dial and connection as it is reported to the membership protocol. Used by tests.
-    package typealias EvidenceHandler = @Sendable (ConnectionID, GossipMachine.ConnectionOutcome) -> Void
+    package typealias OutcomeHandler = @Sendable (ConnectionID, GossipMachine.ConnectionOutcome) -> Void
 
     struct State {
         var membership: MembershipDriver?
         var listener: (any Channel)?
-        var children: [ObjectIdentifier: any Channel] = [:]
+        var channels: [ObjectIdentifier: any Channel] = [:]
         var hello: WireHello?
         /// The hellos of the dials in flight.
-        var hellos: [ConnectionID: OwnHello] = [:]
+        var hellos: [ConnectionID: SentHello] = [:]
         var observers = 0
         /// When the last warning about being unable to open connections was logged, in monotonic nanoseconds.
-        var shortageNotedAt: Int64?
+        var shortageWarningAt: Int64?
         /// When the last warning about the file descriptor limit was logged, in monotonic nanoseconds.
         var descriptorWarningAt: Int64?
         /// Whether the process was near its file descriptor limit at the last check.
@@ -68,7 +68,7 @@ package final class PeerTransport: Sendable {
         var isStopped = false
     }
     /// The hello of an outbound dial, which is kept to detect dials that reach this process itself.
-    struct OwnHello {
+    struct SentHello {
         var bytes: [UInt8]
         /// Whether this process's own listener has received the hello.
         var wasReceivedLocally = false
@@ -80,17 +80,17 @@ package final class PeerTransport: Sendable {
     package init(
         _ configuration: TransportConfiguration, clock: ClusterClock, directory: ConnectionDirectory,
         requestHandler: any PeerRequestHandler, onEvent: @escaping EventHandler = { _, _ in },
-        onEvidence: @escaping EvidenceHandler = { _, _ in }
+        onOutcome: @escaping OutcomeHandler = { _, _ in }
     ) {
         self.configuration = configuration
         self.clock = clock
         self.directory = directory
         self.requestHandler = requestHandler
         self.onEvent = onEvent
-        self.onEvidence = onEvidence
+        self.onOutcome = onOutcome
         (views, viewsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
-        (resolutions, resolutionsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
-        (clockResets, timeLossesContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+        (discoveryRequests, discoveryRequestsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+        (clockResets, clockResetsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     }
 
     package var counts: TransportCounts { countsState.withLock { $0 } }
@@ -151,20 +151,20 @@ package final class PeerTransport: Sendable {
         let hasLoops = await membership?.finish(isLeaving: isLeaving) ?? true
         let (listener, children) = state.withLock { state in
             state.isStopped = true
-            return (state.listener, Array(state.children.values))
+            return (state.listener, Array(state.channels.values))
         }
         // Event loops that were shut down have already closed their channels, and would never complete this close.
         if hasLoops { try? await listener?.close() }
         for connection in directory.takeAll() { connection.close(isLeaving ? .leaving : .idle) }
         let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
         // Wait in a new task, because the caller's task may be cancelled and would then return immediately.
-        await Task { _ = await directory.changes.wait(until: deadline) { state.withLock { $0.children.isEmpty } } }.value
+        await Task { _ = await directory.changes.wait(until: deadline) { state.withLock { $0.channels.isEmpty } } }.value
         for channel in children { channel.close(promise: nil) }
         // Break the retain cycle between the transport and the membership.
-        state.withLock { ($0.membership, $0.listener, $0.children) = (nil, nil, [:]) }
+        state.withLock { ($0.membership, $0.listener, $0.channels) = (nil, nil, [:]) }
         viewsContinuation.finish()
-        resolutionsContinuation.finish()
-        timeLossesContinuation.finish()
+        discoveryRequestsContinuation.finish()
+        clockResetsContinuation.finish()
     }
 
     var isObserver: Bool { configuration.handshake.role == .observer }
@@ -192,7 +192,7 @@ extension PeerTransport {
             guard let connection = directory.connection(id) else { return }
             directory.retire(id)
             connection.close(goodbye)
-        case .resolve: resolutionsContinuation.yield()
+        case .resolve: discoveryRequestsContinuation.yield()
         case .event(let event): onEvent(event) { self.view }
         case .trace(let trace):
             if case .stoodStill(let duration) = trace {
@@ -204,7 +204,7 @@ extension PeerTransport {
 
     /// Called after the gossip machine has handled an input.
     /// - Parameter view: The new member list, or `nil` if it is unchanged.
-    func stepped(_ view: MembershipView?) {
+    func membershipDidStep(_ view: MembershipView?) {
         if let view { viewsContinuation.yield(view) }
         directory.changes.notify()
     }

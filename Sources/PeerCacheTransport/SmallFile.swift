@@ -12,18 +12,18 @@ package enum SmallFile {
     package static let bytesMax = 4 << 20
 
     /// An error that describes why a file could not be read.
-    package struct Problem: Error, CustomStringConvertible {
+    package struct ReadError: Error, CustomStringConvertible {
         package let description: String
     }
 
     /// Returns the file's contents, up to ``bytesMax`` bytes.
-    package static func read(_ path: String) throws(Problem) -> [UInt8] {
-        guard let file = fopen(path, "r") else { throw Problem(description: String(cString: strerror(errno))) }
+    package static func read(_ path: String) throws(ReadError) -> [UInt8] {
+        guard let file = fopen(path, "r") else { throw ReadError(description: String(cString: strerror(errno))) }
         defer { fclose(file) }
         var bytes: [UInt8] = []
         while bytes.count < bytesMax {
             let part = [UInt8](unsafeUninitializedCapacity: 1 << 14) { $1 = fread($0.baseAddress, 1, $0.count, file) }
-            if ferror(file) != 0 { throw Problem(description: String(cString: strerror(errno))) }
+            if ferror(file) != 0 { throw ReadError(description: String(cString: strerror(errno))) }
             if part.isEmpty { break }
             bytes += part
         }
@@ -32,7 +32,7 @@ package enum SmallFile {
 
     /// Reads a text file as UTF-8. A file with a UTF-16 byte-order mark, as Windows PowerShell writes it, is converted and loses the
     /// mark. Any other file is returned unchanged.
-    package static func readText(_ path: String) throws(Problem) -> [UInt8] {
+    package static func readText(_ path: String) throws(ReadError) -> [UInt8] {
         let bytes = try read(path), isLittleEndian = bytes.starts(with: [0xFF, 0xFE])
         guard isLittleEndian || bytes.starts(with: [0xFE, 0xFF]) else { return bytes }
         let units = stride(from: 2, to: bytes.count - 1, by: 2).map { index in
@@ -40,7 +40,7 @@ package enum SmallFile {
             return isLittleEndian ? unit.byteSwapped : unit
         }
         guard bytes.count.isMultiple(of: 2), let text = String(validating: units, as: UTF16.self) else {
-            throw Problem(description: "it has a UTF-16 byte-order mark but is not valid UTF-16")
+            throw ReadError(description: "it has a UTF-16 byte-order mark but is not valid UTF-16")
         }
         return Array(text.utf8)
     }

@@ -11,7 +11,7 @@ internal import Tracing
 package final class TaskOwner: Sendable {
     private struct State {
         var tasks: [UInt64: Task<Void, Never>] = [:]
-        var next: UInt64 = 0
+        var lastID: UInt64 = 0
         var isStopped = false
     }
     private let state = Lock(State())
@@ -29,8 +29,8 @@ package final class TaskOwner: Sendable {
         #endif
         return state.withLock { state in
             guard !state.isStopped, state.tasks.count < countMax else { return nil }
-            state.next += 1
-            let id = state.next
+            state.lastID += 1
+            let id = state.lastID
             // The task takes the lock to remove itself, so it cannot finish before it has been added.
             state.tasks[id] = Task.detached(executorPreference: executor, priority: Task.currentPriority) {
                 #if Tracing

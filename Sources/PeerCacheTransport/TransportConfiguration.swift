@@ -17,7 +17,7 @@ package struct TransportConfiguration: Sendable {
     /// The address to listen on. With port 0, the system chooses a port.
     package var bind: PeerAddress
     /// The number of subsequent ports to try if the port is in use.
-    package var morePorts: UInt16 = 0
+    package var fallbackPortCount: UInt16 = 0
     /// The host that other peers dial, if it differs from the listen address.
     package var advertisedHost: String?
     /// The port that other peers dial, if it differs from the listen port.

@@ -20,7 +20,7 @@ struct Node: Sendable {
     init(_ settings: Settings) throws {
         var logger = settings.logger
         logger.logLevel = try settings.logLevel
-        var configuration = try settings.node
+        var configuration = try settings.peerConfiguration
         configuration.logger = logger
         self.logger = logger
         isProxy = configuration.role == .observer
@@ -48,7 +48,7 @@ private struct StartupLogger: Service {
         let peer = node.peer
         // Stop waiting if the node shuts down.
         try? await cancelWhenGracefulShutdown {
-            while !isOpen { try await Task.sleep(for: .milliseconds(20)) }
+            while !isListening { try await Task.sleep(for: .milliseconds(20)) }
             node.logger.info(
                 "Node is listening",
                 metadata: [
@@ -75,6 +75,6 @@ private struct StartupLogger: Service {
         try? await gracefulShutdown()
     }
 
-    private var isOpen: Bool { (node.isProxy || node.peer.address != nil) && node.redis.address != nil }
+    private var isListening: Bool { (node.isProxy || node.peer.address != nil) && node.redis.address != nil }
 }
 #endif

@@ -6,7 +6,7 @@ import PeerCacheRedis
 /// The settings that only a node has, and checks for the settings that it requires because they cannot be supplied in code.
 extension Settings {
     /// The validated configuration of the node's peer. Reading it opens no sockets.
-    var node: CachePeerConfiguration {
+    var peerConfiguration: CachePeerConfiguration {
         get throws(PeerCacheError) {
             let configuration = try CachePeerConfiguration(self)
             if configuration.role == .observer, text("peers") == nil, text("dns") == nil {

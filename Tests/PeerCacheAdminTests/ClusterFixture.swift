@@ -147,7 +147,8 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                     },
                 readTrend: (0..<60).map { UInt64(about(23_000 + 60 * Double($0))) }, loadTrend: (0..<60).map { _ in UInt64(about(360)) })
             return ClusterStatus.Member(
-                id: id, name: reported.name, address: address, zone: zone, status: .alive, seconds: 96_000, ownedSlots: reported.ownedSlots,
+                id: id, name: reported.name, address: address, zone: zone, status: .alive, uptimeSeconds: 96_000,
+                ownedSlots: reported.ownedSlots,
                 reported: reported)
         }
         return ClusterStatus(cluster: "shop", me: members[0].id, members: members)

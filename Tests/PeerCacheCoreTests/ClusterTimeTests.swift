@@ -53,7 +53,7 @@ import PeerCacheTestTraits
         var time = ClusterTime(now: 0, wallMilliseconds: Self.wall)
         #expect(time.reading(at: 0) >> 16 == Self.wall)
         #expect(time.reading(at: 90 * Self.second) >> 16 == Self.wall + 90_000)
-        time.skip(milliseconds: 5000)
+        time.addSuspendedTime(milliseconds: 5000)
         #expect(time.reading(at: 90 * Self.second) >> 16 == Self.wall + 95_000)
         expect(time.restart(at: 0), false)
     }
@@ -143,7 +143,7 @@ import PeerCacheTestTraits
         #expect(time.reading(at: 0) >> 16 == Self.wall)
         var newcomer = ClusterTime(now: 0, wallMilliseconds: Self.wall)
         _ = newcomer.handleHello(id, .max, weight: .max, members: 1, at: 0, wall: { .max })
-        let minted = newcomer.mint(above: .max, at: Self.second)
+        let minted = newcomer.nextReading(above: .max, at: Self.second)
         #expect(minted > 0)
     }
 }

@@ -23,7 +23,7 @@ import PeerCacheTestTraits
     @Test func mintExceedsGivenClock() {
         var clock = HybridLogicalClock()
         let remote: UInt64 = 1400 << 16
-        let minted = clock.mint(above: remote, wallMilliseconds: 1000)
+        let minted = clock.nextReading(above: remote, wallMilliseconds: 1000)
         #expect(minted == remote + 1)
     }
 
@@ -41,7 +41,7 @@ import PeerCacheTestTraits
 
     @Test func maximumValuesDoNotTrap() {
         var clock = HybridLogicalClock()
-        _ = clock.mint(above: .max, wallMilliseconds: .max)
+        _ = clock.nextReading(above: .max, wallMilliseconds: .max)
         _ = clock.tick(wallMilliseconds: .max)
         #expect(clock.last == .max)
     }

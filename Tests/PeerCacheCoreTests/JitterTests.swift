@@ -21,7 +21,7 @@ import PeerCacheTestTraits
     @Test(arguments: [Duration.seconds(Int64.max), .seconds(Int64.min), .zero, .nanoseconds(1)]) func handlesExtremeTTLs(ttl: Duration) {
         #expect(Jitter.none.shorten(ttl, hash: 1, clock: 1) == ttl)
         for share in [UInt64.max, 1] {
-            let shortened = Jitter(share: share).shorten(ttl, hash: 1, clock: 1)
+            let shortened = Jitter(scaledFraction: share).shorten(ttl, hash: 1, clock: 1)
             #expect(ttl > .zero ? shortened > .zero && shortened <= ttl : shortened <= .zero)
         }
     }

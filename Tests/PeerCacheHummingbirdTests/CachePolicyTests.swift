@@ -101,7 +101,7 @@ import PeerCacheTestTraits
         guard case .varies(let other) = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.varies(variants))) else {
             throw MalformedResponseError()
         }
-        #expect(other.id == variants.id && other.names == variants.names)
+        #expect(other.id == variants.id && other.headerNames == variants.headerNames)
         guard case .uncacheable = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.uncacheable)) else {
             throw MalformedResponseError()
         }

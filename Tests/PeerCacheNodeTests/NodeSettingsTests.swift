@@ -9,14 +9,14 @@ import Testing
 @testable import peercache_node
 import PeerCacheTestTraits
 
-/// Tests how `peercache-node` turns its options into a configuration.
+/// Tests how `peercache-peerConfiguration` turns its options into a configuration.
 @Suite(.parallel) struct NodeSettingsTests {
     private func settings(_ options: [String: String], _ environment: [String: String] = [:]) -> Settings {
         Settings(ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: environment)), options: options)
     }
 
     private func configuration(_ options: [String: String], _ environment: [String: String] = [:]) throws -> CachePeerConfiguration {
-        try settings(options, environment).node
+        try settings(options, environment).peerConfiguration
     }
 
     private func expectProblem(
@@ -99,7 +99,7 @@ import PeerCacheTestTraits
                 "--admin",
                 "0.0.0.0:7", "--admin-token-file", file, "--minimum-peers", "8",
             ]
-            let found = try NodeCommand.parse(arguments).settings(environment: [:], logger: Logger(label: "node")).node
+            let found = try NodeCommand.parse(arguments).settings(environment: [:], logger: Logger(label: "node")).peerConfiguration
             #expect(found.bind == .init(host: "0.0.0.0", port: 1) && found.advertise == .init(host: "a", port: 2) && found.cluster == "c")
             #expect("\(found.discovery)".contains("p:3") && "\(found.security as Any)".contains("mutualTLS") && found.hashKey?.count == 16)
             #expect(
@@ -108,7 +108,7 @@ import PeerCacheTestTraits
             #expect(Set(found.otherRegions.keys) == ["us", "ap"])
             #expect(found.admin == .init(port: 7, host: "0.0.0.0", token: "0123456789abcdef"))
             #expect(
-                "\(try NodeCommand.parse(["--role", "proxy", "--dns", "d:9"]).settings(environment: [:], logger: Logger(label: "node")).node.discovery)"
+                "\(try NodeCommand.parse(["--role", "proxy", "--dns", "d:9"]).settings(environment: [:], logger: Logger(label: "node")).peerConfiguration.discovery)"
                     .contains("d"))
         }
         let arguments = ["--redis", "127.0.0.1:0", "--databases", "a", "--copies", "3", "--ttl", "1h", "--log-level", "debug"]

@@ -63,7 +63,7 @@ import PeerCacheTestTraits
             ("PEERCACHE_PORT", nil), ("PEERCACHE_SEED_HOSTS", nil), ("PEERCACHE_REDIS_PORT", nil),
         ] as [(String, String?)])
     func unknownVariableIsLoggedWithoutItsValue(variable: String, suggestion: String?) throws {
-        _ = try settings([variable: "hunter2"]).node
+        _ = try settings([variable: "hunter2"]).peerConfiguration
         let warning = try #require(warnings.first)
         #expect(warning.contains(variable.replacing("\u{FEFF}", with: "")) && !warning.contains("hunter2"), "\(warning)")
         #expect(warning.split(separator: "did you mean ").dropFirst().first.map(String.init) == suggestion.map { $0 + "?" })
@@ -77,7 +77,7 @@ import PeerCacheTestTraits
             "PEERCACHE_ADMIN_SERVICE_HOST": "127.0.0.1", "PEERCACHE_OPTIMIZE": "1", "PEERCACHE_CI": "1", "PEERCACHE_SEED": "7",
             "PEERCACHE_FUZZ_TARGET": "wire",
             "PEERCACHE_NODE": ".build/debug/peercache-node", "PEERCACHE_TTL": "1h", "PATH": "/bin",
-        ]).node
+        ]).peerConfiguration
         #expect(warnings == [])
     }
 
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
     }
 
     @Test func repeatedPeersAccumulateAndOtherRepeatsAreLogged() throws {
-        let found = try settings([:], ["--peers", "a:1", "--peers", "b:2", "--memory", "8MB", "--memory", "9MB"]).node
+        let found = try settings([:], ["--peers", "a:1", "--peers", "b:2", "--memory", "8MB", "--memory", "9MB"]).peerConfiguration
         #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.memory == .megabytes(9))
         #expect(warnings == ["--memory was given 2 times; only the last value is used"])
     }
@@ -117,14 +117,14 @@ import PeerCacheTestTraits
         ("\"64MB\"", 64 << 20), ("\u{FEFF} 64\u{A0}MB\r", 64 << 20), ("256m", 256 << 20),
     ])
     func memoryAcceptsCommonSpellings(text: String, bytes: Int) throws {
-        #expect(try settings(["PEERCACHE_MEMORY": text]).node.memory == .bytes(bytes))
+        #expect(try settings(["PEERCACHE_MEMORY": text]).peerConfiguration.memory == .bytes(bytes))
     }
 
     @Test func quotesAndLineEndingsAreRemovedFromPlainValues() throws {
         let found = try settings([
             "PEERCACHE_BIND": "'127.0.0.1:7700'\r", "PEERCACHE_PEERS": "\"a:1\", \"b:2\",\n", "PEERCACHE_ZONE": "“eu-1”",
             "PEERCACHE_ROLE": "Peer ", "PEERCACHE_ADMIN": "\"\"", "PEERCACHE_SECRET_FILE": "\"\(try file(Self.secret.utf8))\"",
-        ]).node
+        ]).peerConfiguration
         #expect(found.bind.port == 7700 && "\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.identity.zone == "eu-1")
         #expect(found.admin == nil && found.security != nil && warnings == [])
     }
@@ -132,7 +132,7 @@ import PeerCacheTestTraits
     /// Running peers may have the same stray characters in their cluster name, and a rolling deploy must not split the cluster.
     @Test(arguments: [("\"shop\"", "quotation marks"), ("\u{FEFF}shop", "byte-order mark"), ("shop\r", "CR"), ("shop ", "white space")])
     func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
-        #expect(try settings(["PEERCACHE_CLUSTER": name]).node.cluster == name)
+        #expect(try settings(["PEERCACHE_CLUSTER": name]).peerConfiguration.cluster == name)
         #expect(warnings.count == 1 && warnings.allSatisfy { $0.contains("PEERCACHE_CLUSTER") && $0.contains(cause) }, "\(warnings)")
     }
 
@@ -151,7 +151,7 @@ import PeerCacheTestTraits
         for bytes in [littleEndian, bigEndian, Array("\n\(Self.secret) \t\r\n\r\n".utf8)] {
             #expect(try settings(["PEERCACHE_SECRET_FILE": file(bytes)]).secret("secret") == Self.secret)
         }
-        let found = try settings(["PEERCACHE_ADMIN": "127.0.0.1:0", "PEERCACHE_ADMIN_TOKEN_FILE": file(text.utf8)]).node
+        let found = try settings(["PEERCACHE_ADMIN": "127.0.0.1:0", "PEERCACHE_ADMIN_TOKEN_FILE": file(text.utf8)]).peerConfiguration
         #expect(found.admin?.token == Self.secret && warnings == [])
         #expect(try refusal(["PEERCACHE_SECRET_FILE": file(littleEndian.dropFirst(2))]).contains("UTF-16"))
     }

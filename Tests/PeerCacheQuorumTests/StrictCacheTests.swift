@@ -68,7 +68,8 @@ import PeerCacheTestTraits
             let key = caches[0].untyped.key(1.keyBytes)
             try await caches[0].set(1, "old")
             let owner = try #require(peers[0].cluster.table.routing.owner(key.hash))
-            let sender = try #require(caches.first { $0.untyped.cluster.me != owner }).untyped, stamp = sender.cluster.mint(above: .zero)
+            let sender = try #require(caches.first { $0.untyped.cluster.me != owner }).untyped,
+                stamp = sender.cluster.makeStamp(above: .zero)
             let message = sender.message(.removeOlder(than: stamp), key: key.bytes)
             #expect(await sender.cluster.call(owner, message, timeout: RequestTimeout(.seconds(5))).status == .ok)
             #expect(caches.first { $0.untyped.cluster.me == owner }?.untyped.storedValue(key) == nil)
@@ -163,7 +164,7 @@ import PeerCacheTestTraits
             let untypedCaches = caches.map(\.untyped), lagging = untypedCaches[2]
             let hashes = (0..<40).map { untypedCaches[0].hash($0.keyBytes) }
             for (key, hash) in hashes.enumerated() {
-                let stamp = peers[0].cluster.mint(above: .zero)
+                let stamp = peers[0].cluster.makeStamp(above: .zero)
                 for untyped in untypedCaches.prefix(2) {
                     let content = Content.value(.init(string: "value \(key)"), ttl: nil, isFill: false)
                     _ = untyped.key(key.keyBytes).withView { key in content.withView { untyped.apply($0, to: key, stamp: stamp) } }

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         mutant: SimulatedEverywhere.Mutant
     ) {
         let seeds = (1...60 as ClosedRange<UInt64>).lazy.filter { seed in
-            var simulation = SimulatedEverywhere(seed: seed, mistake: mutant)
+            var simulation = SimulatedEverywhere(seed: seed, mutant: mutant)
             simulation.run()
             return simulation.problem != nil
         }

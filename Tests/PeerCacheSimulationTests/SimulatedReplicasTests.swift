@@ -11,11 +11,11 @@ import PeerCacheTestTraits
     /// No increment is lost or applied twice while peers join and leave.
     @Test(arguments: Seeds.chosen(1...4)) func countersLoseNothing(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(counting: seed)
-        (scenario.operations, scenario.changesEvery) = (600, 50..<600)
+        (scenario.operations, scenario.changeInterval) = (600, 50..<600)
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.statistics.counted > 200)
+        #expect(simulation.statistics.increments > 200)
     }
 
     /// With seed 2, a minority must not regain its lease before it has learned that the other peers are alive.
@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         var simulation = try SimulatedReplicas(.init(sessions: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.statistics.counted > 50 && simulation.statistics.sessionReads > 50)
+        #expect(simulation.statistics.increments > 50 && simulation.statistics.sessionReads > 50)
     }
 
     @Test(arguments: Seeds.chosen(1...2)) func sessionsSurviveInFullStores(seed: UInt64) throws {
@@ -69,7 +69,7 @@ import PeerCacheTestTraits
     /// began.
     @Test(arguments: Seeds.chosen(1...4)) func removedValuesAreNeverRead(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(loading: seed)
-        (scenario.operations, scenario.changesEvery) = (600, 50..<600)
+        (scenario.operations, scenario.changeInterval) = (600, 50..<600)
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
@@ -93,7 +93,7 @@ import PeerCacheTestTraits
     /// it is fetching from.
     @Test func consecutivePartitionsLoseNoWrites() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 9_299)
-        (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, true)
+        (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, true)
         try expectNoProblem(scenario)
     }
 
@@ -101,21 +101,21 @@ import PeerCacheTestTraits
     /// an older value.
     @Test func consecutiveJoinsCauseNoStaleReads() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 10_079_899)
-        (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, false)
+        (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, false)
         try expectNoProblem(scenario)
     }
 
     /// Both replicas of a key crash in succession. Writes that only they had are lost, but the remaining peers must still agree.
     @Test func survivorsAgreeAfterAllReplicasCrash() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 2_152_225)
-        (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, false)
+        (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, false)
         try expectNoProblem(scenario)
     }
 
     /// If the owner leaves gracefully and its successor has missed a write, the successor must not serve its stale value.
     @Test(arguments: [29, 1_057, 1_093] as [UInt64]) func replicaThatMissedWriteServesNoStaleValueAsOwner(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(mixed: seed)
-        (scenario.operations, scenario.changesEvery, scenario.splits, scenario.losses) = (300, 50..<400, false, 40)
+        (scenario.operations, scenario.changeInterval, scenario.splits, scenario.losses) = (300, 50..<400, false, 40)
         try expectNoProblem(scenario)
     }
 
@@ -138,6 +138,6 @@ import PeerCacheTestTraits
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(scenario.seed)")
         let statistics = simulation.statistics
-        #expect(statistics.joins + statistics.leaves + statistics.splits > 0 && statistics.pages > 0 && statistics.hits > 0)
+        #expect(statistics.joins + statistics.leaves + statistics.splits > 0 && statistics.transferBatches > 0 && statistics.hits > 0)
     }
 }

@@ -40,8 +40,8 @@ import PeerCacheTestTraits
         network.streamTimeout = .max
         network.hosts = [SimulatedNetwork.Host(), SimulatedNetwork.Host()]
         let stream = network.makeStream(from: 0)
-        stream.ends[1].host = 1
-        for end in 0...1 { stream.ends[end].stage = .established }
+        stream.endpoints[1].host = 1
+        for end in 0...1 { stream.endpoints[end].stage = .established }
         var received: [[UInt8]] = []
         for number in 0..<200 {
             network.send(.frame([UInt8(number)]), bytes: number % 10 == 0 ? 30_000 : 60, on: stream, from: number % 2)

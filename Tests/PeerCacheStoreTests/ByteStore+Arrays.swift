@@ -17,13 +17,13 @@ extension ByteStore {
 
     func set(_ id: KeyID, _ key: [UInt8], value: [UInt8], ttl: Duration?, now: Tick, mint: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
-            value.withUnsafeBytes { set(id, key.bytes, value: $0.bytes, ttl: ttl, now: now, mint: mint) }
+            value.withUnsafeBytes { set(id, key.bytes, value: $0.bytes, ttl: ttl, now: now, makeStamp: mint) }
         }
     }
 
     func remove(_ id: KeyID, _ key: [UInt8], version: UInt64? = nil, keep: Tick, now: Tick, mint: (Stamp) -> Stamp?) -> (WriteResult, Stamp)
     {
-        key.withUnsafeBytes { remove(id, $0.bytes, version: version, keep: keep, now: now, mint: mint) }
+        key.withUnsafeBytes { remove(id, $0.bytes, version: version, keepUntil: keep, now: now, makeStamp: mint) }
     }
 
     func apply(
@@ -36,7 +36,7 @@ extension ByteStore {
     }
 
     func applyTombstone(_ id: KeyID, _ key: [UInt8], version: UInt64? = nil, stamp: Stamp, keep: Tick, now: Tick) -> WriteResult {
-        key.withUnsafeBytes { applyTombstone(id, $0.bytes, version: version, stamp: stamp, keep: keep, now: now) }
+        key.withUnsafeBytes { applyTombstone(id, $0.bytes, version: version, stamp: stamp, keepUntil: keep, now: now) }
     }
 
     func applyAbsence(_ id: KeyID, _ key: [UInt8], stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {

@@ -73,7 +73,7 @@ private final class SharedClock: Sendable {
             }
         case 95: _ = store.drop(key.id, bytes)
         default:
-            if store.memory.counted > store.memory.limit { return "above the limit" }
+            if store.memory.usedBytes > store.memory.limit { return "above the limit" }
         }
         return nil
     }

@@ -21,7 +21,7 @@ import PeerCacheTestTraits
             withUnsafeBytes(of: number) { key in
                 let result =
                     switch number % 5 {
-                    case 1: store.applyTombstone(id, key.bytes, stamp: stamp, keep: Tick(2_000), now: now)
+                    case 1: store.applyTombstone(id, key.bytes, stamp: stamp, keepUntil: Tick(2_000), now: now)
                     case 2: store.apply(id, key.bytes, value: key.bytes, stamp: stamp, ttl: .seconds(100), kind: .explicit, now: now)
                     default: store.apply(id, key.bytes, value: key.bytes, stamp: stamp, ttl: nil, kind: .explicit, now: now)
                     }

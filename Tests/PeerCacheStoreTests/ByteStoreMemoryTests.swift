@@ -65,10 +65,10 @@ import PeerCacheTestTraits
                 let stamp = Fixture.stamp(step)
                 let result = store.apply(key.id, key.bytes, value: prefix, stamp: stamp, ttl: nil, kind: .fill, now: Fixture.now)
                 #expect(result == .stored, "replay: PEERCACHE_SEED=\(seed)")
-                if step % 100 == 0 { #expect(store.memory.counted <= 1 << 20, "replay: PEERCACHE_SEED=\(seed)") }
+                if step % 100 == 0 { #expect(store.memory.usedBytes <= 1 << 20, "replay: PEERCACHE_SEED=\(seed)") }
                 if step % 3000 == 2999 {
                     #expect(store.checkInvariants() == nil, "replay: PEERCACHE_SEED=\(seed)")
-                    #expect(step < 3000 || store.memory.counted > 900_000, "memory is used: \(store.memory)")
+                    #expect(step < 3000 || store.memory.usedBytes > 900_000, "memory is used: \(store.memory)")
                 }
             }
         }
@@ -104,7 +104,7 @@ import PeerCacheTestTraits
         var sweeps = 0
         while fixture.store.sweep(now: Fixture.now, bytesMax: 1 << 20) { sweeps += 1 }
         #expect(sweeps > 5)
-        #expect(fixture.store.memory.counted <= 8 << 20)
+        #expect(fixture.store.memory.usedBytes <= 8 << 20)
         #expect(fixture.store.memory.entries > 3000)
         #expect(fixture.store.checkInvariants() == nil)
     }
@@ -114,7 +114,7 @@ import PeerCacheTestTraits
         for number in 0..<3000 {
             fixture.apply(fixture.key("\(number)"), Fixture.stamp(0), ttl: number % 2 == 0 ? .seconds(1) : nil)
         }
-        let before = fixture.store.memory.charged
+        let before = fixture.store.memory.entryBytes
         let now = Tick(Fixture.now.value &+ 100)
         #expect(fixture.store.expire(now: Fixture.now, entriesMax: .max) == 0)
         var calls = 0
@@ -124,7 +124,7 @@ import PeerCacheTestTraits
         }
         #expect(fixture.store.memory.expiries == 1500)
         #expect(calls <= 31)
-        #expect(fixture.store.memory.charged == before / 2)
+        #expect(fixture.store.memory.entryBytes == before / 2)
         #expect(fixture.store.checkInvariants() == nil)
     }
 
@@ -149,7 +149,7 @@ import PeerCacheTestTraits
         #expect(fixture.storedInfo(fixture.key("0")) == nil)
         #expect(fixture.storedInfo(fixture.key("999")) != nil)
         #expect(fixture.apply(fixture.key("0"), Fixture.stamp(0)) == .discarded, "the watermark still rejects older writes")
-        #expect(fixture.store.memory.collections > 0)
+        #expect(fixture.store.memory.collectedTombstones > 0)
     }
 
     @Test func floodOfRemovalsDoesNotEvictValues() throws {

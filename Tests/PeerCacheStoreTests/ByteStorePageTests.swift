@@ -13,7 +13,7 @@ import PeerCacheTestTraits
         _ = try run(whole)
         #expect(whole.requestCount > 5)
         for number in 0..<min(40, whole.requestCount) {
-            let pages = PageSource(failing: number)
+            let pages = PageSource(failingRequest: number)
             do {
                 let stored = try run(pages)
                 #expect(stored > 800, "request \(number)")
@@ -44,7 +44,7 @@ import PeerCacheTestTraits
             }
         }
         #expect(store.checkInvariants() == nil)
-        #expect(store.memory.counted <= store.memory.limit)
+        #expect(store.memory.usedBytes <= store.memory.limit)
         return stored
     }
 
@@ -66,7 +66,7 @@ import PeerCacheTestTraits
             }
             store.setLimit(limit)
             while store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) {}
-            #expect(store.memory.counted <= store.memory.limit)  // The limit may be higher than requested, because it has a minimum.
+            #expect(store.memory.usedBytes <= store.memory.limit)  // The limit may be higher than requested, because it has a minimum.
             try #require(store.checkInvariants() == nil)
             var survivors = 0
             for number in 0..<4000 {
@@ -108,8 +108,8 @@ import PeerCacheTestTraits
                 step += 1
                 if step % 500 == 0 {
                     let memory = store.memory
-                    #expect(memory.counted <= limit)
-                    #expect(written < 2 * limit || memory.charged > limit * 3 / 4, "\(memory), replay: PEERCACHE_SEED=\(seed)")
+                    #expect(memory.usedBytes <= limit)
+                    #expect(written < 2 * limit || memory.entryBytes > limit * 3 / 4, "\(memory), replay: PEERCACHE_SEED=\(seed)")
                 }
             }
             #expect(store.checkInvariants() == nil, "replay: PEERCACHE_SEED=\(seed)")
@@ -145,7 +145,7 @@ import PeerCacheTestTraits
         let baseline = fixture.store.memory
         fixture.store.setLimit(8 << 20)
         while fixture.store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) {}
-        #expect(fixture.store.memory.counted <= 8 << 20)
+        #expect(fixture.store.memory.usedBytes <= 8 << 20)
         #expect(fixture.store.memory.entries > baseline.entries * 2 / 3, "\(baseline) \(fixture.store.memory)")
         #expect(fixture.store.checkInvariants() == nil)
         #expect(fixture.store.expire(now: Tick(StoreFixture.now.value &+ 5000), entriesMax: .max) > 0)

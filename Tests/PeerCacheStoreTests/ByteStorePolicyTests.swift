@@ -72,10 +72,10 @@ import PeerCacheTestTraits
         for number in 1000..<40_000 {
             subject.write(subject.key(number, cache), bytes: 20)
             if number % 100 == 0 { _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) }
-            #expect(subject.store.memory.counted <= 4 << 20)
+            #expect(subject.store.memory.usedBytes <= 4 << 20)
         }
         #expect(subject.store.checkInvariants() == nil)
-        let policyBytes = subject.store.cells[0].withLock { $0.order.heapCharge + $0.order.pages * Arena.pageCharge }
+        let policyBytes = subject.store.lockedShards[0].withLock { $0.order.heapCharge + $0.order.pages * Arena.pageCharge }
         #expect(policyBytes > subject.store.memory.entries * 3, "\(policyBytes) bytes")
     }
 
@@ -89,7 +89,7 @@ import PeerCacheTestTraits
             for number in 0..<500 { subject.write(subject.key(50_000 + 500 * round + number, cache), bytes: 100) }
             _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 32 << 20)
             let memory = subject.store.memory
-            #expect(memory.counted > memory.limit * 9 / 10, "round \(round): \(memory.counted) of \(memory.limit) bytes")
+            #expect(memory.usedBytes > memory.limit * 9 / 10, "round \(round): \(memory.usedBytes) of \(memory.limit) bytes")
         }
         #expect(subject.store.checkInvariants() == nil)
     }
@@ -118,7 +118,7 @@ import PeerCacheTestTraits
             subject.write(subject.key(number, one))
             subject.write(subject.key(number, other))
         }
-        let before = subject.store.memory.counted
+        let before = subject.store.memory.usedBytes
         try subject.store.setQuota(one, 1 << 20)
         #expect(subject.store.usage(of: one).bytes <= 1 << 20 && subject.store.usage(of: other).entries == 2000)
         #expect(subject.store.checkInvariants() == nil)
@@ -129,7 +129,7 @@ import PeerCacheTestTraits
         for number in 0..<2000 { subject.write(subject.key(number, one)) }
         #expect(subject.store.usage(of: one).entries == 2000)
         #expect(subject.store.checkInvariants() == nil)
-        #expect(subject.store.memory.counted <= before)
+        #expect(subject.store.memory.usedBytes <= before)
     }
 
     /// A quota only limits values, so a cache's tombstones may take more memory than its quota.
@@ -195,7 +195,7 @@ import PeerCacheTestTraits
         for number in 0..<20_000 { subject.write(subject.key(number, cache), bytes: 20) }
         subject.store.setLimit(8 << 20)
         for _ in 0..<200 { _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 32 << 20) }
-        #expect(subject.store.memory.counted <= 8 << 20)
+        #expect(subject.store.memory.usedBytes <= 8 << 20)
         #expect(subject.store.memory.entries > 10_000)
         #expect(subject.write(subject.key(1, cache)) == .stored)
     }

@@ -163,7 +163,7 @@ import PeerCacheTestTraits
         #expect(fixture.store.memory.entries <= 36 && fixture.store.memory.entries >= 24)
         #expect(fixture.store.checkInvariants() == nil)
         #expect(fixture.contents(of: fixture.slot).count == fixture.store.memory.entries)
-        #expect(fixture.store.memory.counted < 4 << 20, "the index does not grow for colliding hashes")
+        #expect(fixture.store.memory.usedBytes < 4 << 20, "the index does not grow for colliding hashes")
     }
 
     @Test func manyKeysInOneSlotAreAllStored() throws {

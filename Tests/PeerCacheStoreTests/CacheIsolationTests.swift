@@ -15,7 +15,7 @@ import PeerCacheTestTraits
             store = try ByteStore(limit: 8 << 20, policy: policy, shards: shards)
             (sessions, products) = (try store.register("sessions"), try store.register("products"))
             for cache in [sessions, products] { store.setWatermarkIsolated(true, cache) }
-            store.adoptAll()
+            store.adoptAllSlots()
         }
 
         func key(_ number: Int, in cache: CacheIndex) -> TestKey { TestKey("\(number)", hash: publicHash("\(number)"), cache: cache) }

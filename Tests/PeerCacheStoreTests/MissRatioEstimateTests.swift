@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         hits: Double, half: Double, double: Double
     ) {
         let store = try ByteStore(limit: limit, policy: policy, shards: nil), cache = try store.register("users")
-        store.adoptAll()
+        store.adoptAllSlots()
         let value = [UInt8](repeating: 1, count: requests.reduce(0) { max($0, $1.bytes) })
         var hits = 0, delta = MissRatioEstimate()
         for (number, request) in requests.enumerated() {
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
     /// Expired values would also be misses with more memory.
     @Test func expiredValuesDoNotAffectEstimate() throws {
         let store = try ByteStore(limit: 4 << 20, shards: nil), cache = try store.register("users")
-        store.adoptAll()
+        store.adoptAllSlots()
         let value = [UInt8](repeating: 1, count: 200)
         // Loop over twice as many keys as fit. Each value expires before its key is read again.
         var hits = 0
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
     /// A cache with a quota would not benefit from more memory.
     @Test func quotaEvictionsDoNotAffectEstimate() throws {
         let store = try ByteStore(limit: 8 << 20, shards: nil), cache = try store.register("users")
-        store.adoptAll()
+        store.adoptAllSlots()
         try store.setQuota(cache, 1 << 20)
         let value = [UInt8](repeating: 1, count: 500), now = Tick(milliseconds: StoreFixture.milliseconds)
         for number in 0..<UInt32(100_000) {

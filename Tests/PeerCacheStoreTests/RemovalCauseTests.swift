@@ -18,7 +18,7 @@ import PeerCacheTestTraits
         init() throws {
             store = try ByteStore(limit: 10 << 20 + RemovalCauseTests.count * 200, shards: nil)
             cache = try store.register("users")
-            store.adoptAll()
+            store.adoptAllSlots()
             put("first", 0..<RemovalCauseTests.count * 3)
         }
 
@@ -154,7 +154,7 @@ import PeerCacheTestTraits
     /// its table of removal causes.
     @Test func smallStoreReportsCauseAndTime() throws {
         let store = try ByteStore(limit: 4 << 20, shards: 1), cache = try store.register("users")
-        store.adoptAll()
+        store.adoptAllSlots()
         var milliseconds = StoreFixture.milliseconds
         for number in 0..<300 {
             let key = TestKey("key \(number)", hash: publicHash("key \(number)", seed: 7), cache: cache), value: [UInt8] = [1]
@@ -180,5 +180,7 @@ import PeerCacheTestTraits
 
 extension ByteStore {
     /// The bytes that the store uses to remember why entries were removed.
-    fileprivate var removalCauseBytes: Int { (0..<shardCount).reduce(0) { $0 + cells[$1].withLock { $0.order.removalCauses.bytes } } }
+    fileprivate var removalCauseBytes: Int {
+        (0..<shardCount).reduce(0) { $0 + lockedShards[$1].withLock { $0.order.removalCauses.bytes } }
+    }
 }

@@ -120,7 +120,7 @@ import PeerCacheTestTraits
     }
 
     @Test func quorumReadReturnsHigherVersionAndWritesItBack() throws {
-        let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
+        let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let (low, high) = (StoreFixture.stamp(15), StoreFixture.stamp(12))
         var read = QuorumRead(scheme, voters: 3)
         #expect(read.next() == .query([0, 1]))

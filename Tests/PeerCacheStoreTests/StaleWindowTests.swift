@@ -96,7 +96,7 @@ import PeerCacheTestTraits
         for key in removed { fixture.applyTombstone(key, Fixture.stamp(100)) }
         for number in 0..<50_000 { applyAbsence(fixture, fixture.key("unknown \(number)"), Fixture.stamp(0)) }
         #expect(removed.allSatisfy { fixture.storedInfo($0)?.stamp == Fixture.stamp(100) })
-        #expect(fixture.store.memory.evictions > 0 && fixture.store.memory.collections == 0)
+        #expect(fixture.store.memory.evictions > 0 && fixture.store.memory.collectedTombstones == 0)
         for key in removed { #expect(fixture.apply(key, Fixture.stamp(99)) != .stored) }
         #expect(fixture.store.checkInvariants() == nil)
     }

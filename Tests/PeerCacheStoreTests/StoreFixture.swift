@@ -11,7 +11,7 @@ struct StoreFixture {
     static let now = Tick(milliseconds: milliseconds)
 
     init(limit: Int = 64 << 20, shards: Int? = 1) throws {
-        store = try ByteStore(limit: limit, shards: shards, isExact: true)
+        store = try ByteStore(limit: limit, shards: shards, isExactLRU: true)
         cache = try store.register("users")
         store.adopt(slot)
     }

@@ -62,7 +62,7 @@ private struct ModelRun {
         self.limit = limit
         isExact = policy == nil
         self.valueBytesMax = valueBytesMax
-        let store = try ByteStore(limit: limit, policy: policy ?? .lru, shards: 1, isExact: policy == nil)
+        let store = try ByteStore(limit: limit, policy: policy ?? .lru, shards: 1, isExactLRU: policy == nil)
         var random = SeededRandom(seed: seed)
         let caches = try ["users", "carts", "prices"].map { try store.register($0) }
         let slots = (0..<6).map { _ in Slot(hash: random.next()) }
@@ -257,7 +257,7 @@ private struct ModelRun {
         let (bytes, before) = (2 << 20 + pick(2 << 20), store.memory.evictions)
         store.setLimit(bytes)
         model.limit = bytes
-        return sweep(evictionsBefore: before) && agree(store.memory.counted <= bytes, true, "bytes above a lowered limit")
+        return sweep(evictionsBefore: before) && agree(store.memory.usedBytes <= bytes, true, "bytes above a lowered limit")
     }
 
     private mutating func expireAndSweep() -> Bool {
@@ -339,7 +339,7 @@ private struct ModelRun {
             guard agree(store.usage(of: cache), usage, "usage") else { return false }
         }
         let memory = store.memory
-        return agree(memory.counted <= memory.limit, true, "bound") && agree(memory.storedSlots, model.slots.count, "slot count")
+        return agree(memory.usedBytes <= memory.limit, true, "bound") && agree(memory.storedSlots, model.slots.count, "slot count")
             && agree(memory.entries + memory.tombstones, model.entries.count, "entries")
     }
 }

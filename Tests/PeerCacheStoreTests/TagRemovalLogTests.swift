@@ -46,12 +46,12 @@ import PeerCacheTestTraits
     @Test func unrelatedRemovalsRemoveNothingAndMemoryStaysBounded() {
         let keys = (0..<1000).map { fixture.key("\($0)") }
         for (number, key) in keys.enumerated() { store(key, tags: (0..<20).map { tag(-20 * number - $0 - 1) }, at: 1) }
-        let before = fixture.store.memory.counted
+        let before = fixture.store.memory.usedBytes
         remove((0..<5000).map(tag), at: 2)
         #expect(keys.allSatisfy { fixture.read($0) != nil })
         let charge = fixture.store.tagLog.charge
         #expect(charge > 0 && charge <= fixture.store.memory.limit / 32)
-        #expect(fixture.store.memory.counted == before + charge)
+        #expect(fixture.store.memory.usedBytes == before + charge)
         #expect(fixture.store.checkInvariants() == nil)
     }
 
@@ -101,7 +101,7 @@ import PeerCacheTestTraits
     @Test func logTakesItsMemoryFromAFullStore() {
         for number in 0..<4000 { store(fixture.key("\(number)"), tags: [], at: number + 1, bytes: 900) }
         remove((0..<2000).map(tag), at: 5000)
-        #expect(fixture.store.memory.counted <= fixture.store.memory.limit)
+        #expect(fixture.store.memory.usedBytes <= fixture.store.memory.limit)
         #expect(fixture.store.checkInvariants() == nil)
     }
 

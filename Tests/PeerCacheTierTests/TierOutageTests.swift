@@ -90,12 +90,13 @@ import PeerCacheTestTraits
 
     /// An earlier cluster's clock ran ahead, so its stamps are higher than the current ones.
     @Test func stampsFromTheFutureDoNotWin() async throws {
-        let names = TierNames(cluster: "test", cache: "c"), ahead = (ClusterClock.wallMilliseconds + 3_600_000) << 16
+        let names = TierKeyFormat(cluster: "test", cache: "c"), ahead = (ClusterClock.wallMilliseconds + 3_600_000) << 16
         func entry(_ key: [UInt8], _ clock: UInt64, _ content: TierRecord.Content) -> TierEntry {
             TierEntry(key: key, value: TierRecord(Stamp(clock: clock, origin: 1), content).bytes, lifetime: nil)
         }
-        let old = TierRecord.Content.value(Array("old".utf8), end: nil, types: 0, state: TierRecord.fingerprint("first"))
-        _ = try await store.write([entry(names.watermarkKey, 1, .watermark(state: "first"))])
+        let old = TierRecord.Content.value(
+            Array("old".utf8), expiresAt: nil, typeFingerprint: 0, datasetHash: TierRecord.fingerprint("first"))
+        _ = try await store.write([entry(names.watermarkKey, 1, .watermark(datasetID: "first"))])
         _ = try await store.write((1...3).map { entry(names.entry($0.keyBytes), ahead, old) })
         try await withPeers(1) { peers, caches in
             try await caches[0].expect(1, "old")

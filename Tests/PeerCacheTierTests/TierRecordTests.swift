@@ -9,9 +9,10 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct TierRecordTests {
     private static let records = [
         TierRecord(Stamp(clock: 0x0102_0304_0506_0708, origin: 0x090A_0B0C), .removal),
-        TierRecord(Stamp(clock: .max, origin: .max), .value([], end: nil, types: 0, state: 0)),
-        TierRecord(Stamp(clock: 1, origin: 2), .value([1, 2, 3], end: 1_700_000_000_000, types: 0xFFEE_DDCC, state: 0x0102)),
-        TierRecord(Stamp(clock: 1, origin: 2), .watermark(state: "a state")),
+        TierRecord(Stamp(clock: .max, origin: .max), .value([], expiresAt: nil, typeFingerprint: 0, datasetHash: 0)),
+        TierRecord(
+            Stamp(clock: 1, origin: 2), .value([1, 2, 3], expiresAt: 1_700_000_000_000, typeFingerprint: 0xFFEE_DDCC, datasetHash: 0x0102)),
+        TierRecord(Stamp(clock: 1, origin: 2), .watermark(datasetID: "a state")),
     ]
 
     @Test(arguments: records) func recordsRoundTrip(record: TierRecord) { #expect(TierRecord(record.bytes) == record) }
@@ -44,7 +45,7 @@ import PeerCacheTestTraits
     }
 
     @Test func keyNamesDoNotCollide() {
-        let names = [("a", "b:c"), ("a:b", "c"), ("a%3Ab", "c"), ("a", "b"), ("a", "b%3Ac")].map { TierNames(cluster: $0, cache: $1) }
+        let names = [("a", "b:c"), ("a:b", "c"), ("a%3Ab", "c"), ("a", "b"), ("a", "b%3Ac")].map { TierKeyFormat(cluster: $0, cache: $1) }
         let entries = names.flatMap { name in [name.watermarkKey] + ["", "c", "c:", ":c"].map { name.entry(Array($0.utf8)) } }
         #expect(Set(entries).count == entries.count)
         #expect(names[3].entry(Array("k:1".utf8)) == Array("peercache:1:a:b:k:1".utf8))

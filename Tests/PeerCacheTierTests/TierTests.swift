@@ -85,7 +85,7 @@ import PeerCacheTestTraits
     /// If misses are rare, the cache's watermark is seldom read, so a full tier server evicts it first. Without the watermark, no entry in
     /// the tier would be valid after a restart.
     @Test func evictedWatermarkIsRewritten() async throws {
-        let watermark = TierNames(cluster: "test", cache: "c").watermarkKey
+        let watermark = TierKeyFormat(cluster: "test", cache: "c").watermarkKey
         try await withPeers(2, hasLoader: false) { peers, caches in
             for key in 0..<50 { try await caches[0].set(key, "removed") }
             try await caches[0].removeAll()
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
     /// These records come from the last release, which identified a Redis server by its `run_id` alone. Peers of that release must also be
     /// able to read new records.
     @Test func recordsAreCompatibleWithTheLastRelease() async throws {
-        let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a", names = TierNames(cluster: "test", cache: "c")
+        let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a", names = TierKeyFormat(cluster: "test", cache: "c")
         let watermark =
             "0101a2a0558dab0000f7857b98000000000000000001000000000000000000000000" + run.utf8.map { String($0, radix: 16) }.joined()
         let entries = [

@@ -149,6 +149,6 @@ public final class StoreSubject: Sendable {
     public var usage: Usage {
         let memory = store.memory
         return Usage(
-            entries: memory.entries, counted: memory.counted, charged: store.usage(of: cache).bytes, evictions: memory.evictions)
+            entries: memory.entries, counted: memory.usedBytes, charged: store.usage(of: cache).bytes, evictions: memory.evictions)
     }
 }

@@ -31,7 +31,7 @@ struct Simulate: ParsableCommand {
     /// The number of seeds that a second process runs again to check determinism.
     private static let comparedMax: UInt64 = 50
     /// A run with at least this many seeds must produce every kind of event that the simulators count.
-    private static let enough: UInt64 = 20_000
+    private static let runsForCoverage: UInt64 = 20_000
 
     private var total: UInt64 { nightly ?? count }
 
@@ -119,7 +119,7 @@ struct Simulate: ParsableCommand {
         }
         var failures: [String] = []
         if sums.failures > 0 { failures.append("\(sums.failures) failed") }
-        if profile == nil, total >= Self.enough, sums.runs >= Int(clamping: Self.enough) {
+        if profile == nil, total >= Self.runsForCoverage, sums.runs >= Int(clamping: Self.runsForCoverage) {
             failures += sums.order.filter { sums.counters[$0] == 0 }.map { "never exercised: \($0)" }
         }
         if try hashOfAnotherProcess(runs: sums.runs) != String(sums.hash, radix: 16) {

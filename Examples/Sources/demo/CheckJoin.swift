@@ -4,7 +4,7 @@ import ShopAPI
 struct CheckJoin: Check {
     let letter = "e"
     let name = "a fourth instance joins under load"
-    private static let hitShareMin = 0.5
+    private static let hitRatioMin = 0.5
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let before = stage.shops.all
@@ -28,7 +28,7 @@ struct CheckJoin: Check {
         let share = Double(hits) / Double(max(1, reads))
         let failed = failures.count + joined.recorder.totals.failures
         return CheckOutcome(
-            passed: failed == 0 && hits > 0 && share >= Self.hitShareMin,
+            passed: failed == 0 && hits > 0 && share >= Self.hitRatioMin,
             detail: "\(joined.name) was listening after \(decimal(listening.milliseconds, 0)) ms, "
                 + "all \(stage.shops.all.count) instances saw each other after \(decimal(member.milliseconds, 0)) ms, "
                 + "\(decimal(100 * share, 1)) % of its \(reads) reads in the next 3 s were hits, "

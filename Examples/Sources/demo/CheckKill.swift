@@ -7,7 +7,7 @@ struct CheckKill: Check {
     let name = "an instance is killed under load"
     private static let products = 600
     private static let savedProducts = 300
-    private static let readAgainShareMax = 0.05
+    private static let reloadedFractionMax = 0.05
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
@@ -40,7 +40,7 @@ struct CheckKill: Check {
         let requests = survivors.reduce(0) { $0 + $1.recorder.totals.requests } - requestsBefore + owned.count
         let failed = failures.count + problems.count, saveErrors = savers.problems
         return CheckOutcome(
-            passed: failed == 0 && saveErrors.isEmpty && share <= Self.readAgainShareMax,
+            passed: failed == 0 && saveErrors.isEmpty && share <= Self.reloadedFractionMax,
             detail: "\(victim.name) (\(status)): \(failed) of \(requests) requests to the survivors failed\(failures.reasons)"
                 + (problems.first.map { " (\($0))" } ?? "")
                 + ", \(saveErrors.count) of \(savers.saved + saveErrors.count) saves failed" + (saveErrors.first.map { " (\($0))" } ?? "")

@@ -44,7 +44,7 @@ struct CheckPause: Check {
         for id in ids {
             let tally = load.tally(of: id), counts = try await clients.asyncMap { try await $0.views(id) }
             lost += counts.map(tally.lost).max() ?? 0
-            doubled += counts.map(tally.doubled).max() ?? 0
+            doubled += counts.map(tally.countedTwice).max() ?? 0
         }
         let total = load.total
         return CheckOutcome(
@@ -84,7 +84,7 @@ private struct Tally {
     func lost(finalCount: Int) -> Int { results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count }
 
     /// A lower bound on the increments that were applied twice or were applied despite being rejected.
-    func doubled(finalCount: Int) -> Int { max(0, finalCount - results.count - indeterminate - errors.count) }
+    func countedTwice(finalCount: Int) -> Int { max(0, finalCount - results.count - indeterminate - errors.count) }
 }
 
 /// Increments every counter through every shop in a loop, and records the outcomes.

@@ -22,7 +22,7 @@ struct CheckSingleFlight: Check {
         var durations: [Duration] = []
         for id in ids {
             let start = ContinuousClock.now
-            succeeded += await Self.readAtOnce(id, over: connections)
+            succeeded += await Self.readConcurrently(id, over: connections)
             durations.append(ContinuousClock.now - start)
         }
         let queries = try await stage.queries(ids, by: shops)
@@ -42,7 +42,7 @@ struct CheckSingleFlight: Check {
     }
 
     /// Requests the product on all connections concurrently and returns the number of successful responses.
-    @concurrent private static func readAtOnce(_ id: Int, over connections: [HTTPConnection]) async -> Int {
+    @concurrent private static func readConcurrently(_ id: Int, over connections: [HTTPConnection]) async -> Int {
         await withTaskGroup(of: Bool.self) { group in
             for connection in connections {
                 group.addTask { (try? await connection.send(.GET, "/products/\(id)"))?.status == 200 }

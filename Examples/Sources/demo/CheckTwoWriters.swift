@@ -8,7 +8,7 @@ struct CheckTwoWriters: Check {
     let letter = "c"
     let name = "two instances save the same products at the same time"
     private static let products = 200
-    private static let pairsAtOnce = 8
+    private static let concurrentPairs = 8
     /// The time after which all near-cache entries from before the last save have expired. `CacheOptions.nearFor` is 1 s.
     private static let nearCacheExpiryDelay = Duration.milliseconds(1_100)
 
@@ -42,9 +42,9 @@ struct CheckTwoWriters: Check {
     /// Saves each product through two instances concurrently, rotating through the instances from one product to the next.
     @concurrent private static func save(_ ids: [Int], through shops: [ShopProcess]) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for worker in 0..<pairsAtOnce {
+            for worker in 0..<concurrentPairs {
                 group.addTask {
-                    for index in stride(from: worker, to: ids.count, by: pairsAtOnce) {
+                    for index in stride(from: worker, to: ids.count, by: concurrentPairs) {
                         try await withThrowingTaskGroup(of: Void.self) { pair in
                             for writer in 0..<2 {
                                 let shop = shops[(index + writer) % shops.count]

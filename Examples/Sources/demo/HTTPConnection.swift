@@ -53,7 +53,7 @@ struct HTTPConnection: Sendable {
         _ method: HTTPMethod, _ path: String, body: ByteBuffer? = nil, timeout: TimeAmount = .seconds(5)
     ) async throws -> HTTPResponse {
         let answer = channel.eventLoop.makePromise(of: HTTPResponse.self)
-        let exchange = HTTPExchange(method: method, path: path, body: body, timeout: timeout, answer: answer)
+        let exchange = HTTPExchange(method: method, path: path, body: body, timeout: timeout, promise: answer)
         // On a closed channel, the write fails before it reaches the handler, so the response promise must be failed here.
         channel.writeAndFlush(exchange).whenFailure { answer.fail($0) }
         return try await answer.futureResult.get()
@@ -70,7 +70,7 @@ private struct HTTPExchange: Sendable {
     var path: String
     var body: ByteBuffer?
     var timeout: TimeAmount
-    var answer: EventLoopPromise<HTTPResponse>
+    var promise: EventLoopPromise<HTTPResponse>
 }
 
 /// A channel handler that writes a request, assembles the response and enforces the request's timeout.
@@ -80,7 +80,7 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
     typealias OutboundOut = HTTPClientRequestPart
 
     private struct Pending {
-        var answer: EventLoopPromise<HTTPResponse>
+        var promise: EventLoopPromise<HTTPResponse>
         var timeout: Scheduled<Void>
         var collected = HTTPResponse(status: 0, body: ByteBuffer(), keepsAlive: true)
     }
@@ -94,7 +94,7 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
             self?.fail(HTTPFailure.timedOut)
             channel.close(promise: nil)  // A late response must not be mistaken for the response to the next request.
         }
-        pending = Pending(answer: exchange.answer, timeout: timeout)
+        pending = Pending(promise: exchange.promise, timeout: timeout)
 
         var head = HTTPRequestHead(version: .http1_1, method: exchange.method, uri: exchange.path)
         head.headers.add(name: "host", value: "127.0.0.1")
@@ -118,7 +118,7 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
             guard let done = pending else { return }
             pending = nil
             done.timeout.cancel()
-            done.answer.succeed(done.collected)
+            done.promise.succeed(done.collected)
             if !done.collected.keepsAlive { context.close(promise: nil) }
         }
     }
@@ -137,6 +137,6 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
         guard let failed = pending else { return }
         pending = nil
         failed.timeout.cancel()
-        failed.answer.fail(error)
+        failed.promise.fail(error)
     }
 }

@@ -26,25 +26,25 @@ final class ShopClient {
     }
 
     func product(_ id: Int) async throws -> Product {
-        try await answer(.GET, "/products/\(id)", as: Product.self)
+        try await request(.GET, "/products/\(id)", as: Product.self)
     }
 
     /// Reads a product directly from the database, bypassing the cache.
     func storedProduct(_ id: Int) async throws -> Product {
-        try await answer(.GET, "/database/\(id)", as: Product.self)
+        try await request(.GET, "/database/\(id)", as: Product.self)
     }
 
     func update(_ product: Product) async throws {
         let body = ByteBuffer(data: try JSONEncoder().encode(product))
-        _ = try await answer(.PUT, "/products/\(product.id)", body: body, as: Product.self)
+        _ = try await request(.PUT, "/products/\(product.id)", body: body, as: Product.self)
     }
 
     func statistics(timeout: TimeAmount = .seconds(2)) async throws -> ShopStatistics {
-        try await answer(.GET, "/stats", timeout: timeout, as: ShopStatistics.self)
+        try await request(.GET, "/stats", timeout: timeout, as: ShopStatistics.self)
     }
 
     func explanation(_ id: Int) async throws -> ShopExplanation {
-        try await answer(.GET, "/cache/\(id)", as: ShopExplanation.self)
+        try await request(.GET, "/cache/\(id)", as: ShopExplanation.self)
     }
 
     /// Makes the cached product expire immediately.
@@ -57,20 +57,20 @@ final class ShopClient {
 
     /// Increments the product's view counter and returns the new count. The timeout is long enough to outlast a pause of the shop.
     func addView(_ id: Int) async throws -> Int {
-        try await answer(.POST, "/views/\(id)", timeout: .seconds(40), as: ShopViews.self).count
+        try await request(.POST, "/views/\(id)", timeout: .seconds(40), as: ShopViews.self).count
     }
 
     func views(_ id: Int) async throws -> Int {
-        try await answer(.GET, "/views/\(id)", as: ShopViews.self).count
+        try await request(.GET, "/views/\(id)", as: ShopViews.self).count
     }
 
     func viewsExplanation(_ id: Int) async throws -> ShopExplanation {
-        try await answer(.GET, "/views/\(id)/cache", as: ShopExplanation.self)
+        try await request(.GET, "/views/\(id)/cache", as: ShopExplanation.self)
     }
 
     /// Returns how often this shop read each of the products from the database.
     func queries(_ ids: ClosedRange<Int>) async throws -> [Int: Int] {
-        try await answer(.GET, "/stats/queries?first=\(ids.lowerBound)&last=\(ids.upperBound)", as: ShopQueries.self).byProduct
+        try await request(.GET, "/stats/queries?first=\(ids.lowerBound)&last=\(ids.upperBound)", as: ShopQueries.self).byProduct
     }
 
     /// Returns whether the shop reports that it is ready for traffic.
@@ -78,7 +78,7 @@ final class ShopClient {
         (try? await send(.GET, "/readyz", timeout: .seconds(1)))?.status == 200
     }
 
-    private func answer<Value: Decodable>(
+    private func request<Value: Decodable>(
         _ method: HTTPMethod, _ path: String, body: ByteBuffer? = nil, timeout: TimeAmount = .seconds(5), as type: Value.Type
     ) async throws -> Value {
         let answer = try await send(method, path, body: body, timeout: timeout)

@@ -11,11 +11,11 @@ final class Traffic: Sendable {
     private let seed: UInt64
     private let requestsPerSecond: Int
     private let callersPerShop: Int
-    private let shopsDriven = Mutex(0)
+    private let activeShops = Mutex(0)
 
     /// One in this many requests reads several products at once.
-    private static let manyEvery = 20
-    private static let manyCount = 10
+    private static let batchInterval = 20
+    private static let batchSize = 10
 
     init(zipf: Zipf, seed: UInt64, requestsPerSecond: Int, callersPerShop: Int) {
         self.zipf = zipf
@@ -31,18 +31,18 @@ final class Traffic: Sendable {
         while await !client.isReady() {
             guard shop.takesTraffic, (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
         }
-        shopsDriven.withLock { $0 += 1 }
+        activeShops.withLock { $0 += 1 }
         await withDiscardingTaskGroup { group in
             for caller in 0..<callersPerShop {
                 group.addTask { await self.call(shop, port: port, caller: caller) }
             }
         }
-        shopsDriven.withLock { $0 -= 1 }
+        activeShops.withLock { $0 -= 1 }
     }
 
     /// The interval between one caller's requests. It is adjusted so that the total rate stays constant as shops start and stop.
     private var pause: Duration {
-        let callers = callersPerShop * max(1, shopsDriven.withLock { $0 })
+        let callers = callersPerShop * max(1, activeShops.withLock { $0 })
         return .seconds(1) * callers / requestsPerSecond
     }
 
@@ -70,7 +70,7 @@ final class Traffic: Sendable {
                     connection = open
                 }
                 count += 1
-                let ids = (0..<(count % Self.manyEvery == 0 ? Self.manyCount : 1)).map { _ in zipf.next(using: &generator) }
+                let ids = (0..<(count % Self.batchInterval == 0 ? Self.batchSize : 1)).map { _ in zipf.next(using: &generator) }
                 try await request(ids, on: open, recorder: shop.recorder)
             } catch is CancellationError {
                 return

@@ -4,7 +4,7 @@ internal import PeerCacheAdmin
 extension CachePeer {
     /// The address of the admin port as `host:port`, or nil if ``CachePeerConfiguration/admin`` is not set or the peer is not running.
     public var adminAddress: String? {
-        guard let settings = configuration.admin, let port = metrics.server.withLock({ $0 })?.port else { return nil }
+        guard let settings = configuration.admin, let port = metrics.adminServer.withLock({ $0 })?.port else { return nil }
         return PeerAddress(host: settings.host, port: UInt16(port)).description
     }
 
@@ -19,10 +19,10 @@ extension CachePeer {
                 "admin: cannot listen on \(settings.host), port \(settings.port). Use a free port and an address of this machine.",
                 underlying: error)
         }
-        metrics.server.withLock { $0 = server }
+        metrics.adminServer.withLock { $0 = server }
         let result: Result<Void, any Error>
         do { result = .success(try await body()) } catch { result = .failure(error) }
-        metrics.server.withLock { $0 = nil }
+        metrics.adminServer.withLock { $0 = nil }
         await server.stop()
         try result.get()
     }

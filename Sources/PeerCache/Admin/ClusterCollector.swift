@@ -25,8 +25,8 @@ final class ClusterCollector: Sendable {
         (self.configuration, self.cluster, self.redisPorts) = (configuration, cluster, redisPorts)
     }
 
-    /// - Parameter own: Returns the status of this peer.
-    func status(own: @escaping @Sendable () -> PeerStatus) async -> ClusterStatus {
+    /// - Parameter local: Returns the status of this peer.
+    func status(local: @escaping @Sendable () -> PeerStatus) async -> ClusterStatus {
         await withCheckedContinuation { continuation in
             let now = ClusterClock.monotonicNanoseconds
             let (fresh, isFirstWaiter): (ClusterStatus?, Bool) = state.withLock { state in
@@ -36,8 +36,8 @@ final class ClusterCollector: Sendable {
             }
             if let fresh { return continuation.resume(returning: fresh) }
             guard isFirstWaiter else { return }
-            let started = cluster.tasks.start { self.resumeWaiters(self.status(await self.collect(), own)) }
-            if started == nil { resumeWaiters(status([:], own)) }
+            let started = cluster.tasks.start { self.resumeWaiters(self.status(await self.collect(), local)) }
+            if started == nil { resumeWaiters(status([:], local)) }
         }
     }
 
@@ -81,13 +81,13 @@ final class ClusterCollector: Sendable {
             return ClusterStatus.Member(
                 id: member.record.id.description, name: member.record.name, address: member.record.address.description,
                 zone: member.record.zone, status: member.status, cause: member.cause, secondsSinceDeparture: departedSeconds,
-                seconds: seconds(since: member.record.started),
+                uptimeSeconds: seconds(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
                 reported: isMe ? localStatus() : statuses[member.record.id])
         }
         return ClusterStatus(
             cluster: configuration.cluster, me: cluster.me.description, isObserver: cluster.isObserver, members: members,
             silenced: Set(configuration.silencedAdvice.compactMap { AdviceKind(rawValue: $0.rawValue) }),
-            memorySetting: configuration.names.memory, observerRedisClients: cluster.isObserver ? redisPorts.recent : nil)
+            memorySetting: configuration.settingNames.memory, observerRedisClients: cluster.isObserver ? redisPorts.recent : nil)
     }
 }

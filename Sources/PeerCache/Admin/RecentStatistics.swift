@@ -13,23 +13,23 @@ final class RecentStatistics: Sendable {
     private struct Sample: Sendable {
         var nanoseconds: Int64
         /// The totals of each cache, in registration order.
-        var caches: [CacheTotals]
-        var delays: [UInt64]
-        var processorSeconds: Double
+        var caches: [CacheSample]
+        var loopDelays: [UInt64]
+        var cpuSeconds: Double
         var evictions: Int
         var missRatioEstimate: MissRatioEstimate
 
         init(_ stats: PeerStatistics) {
             nanoseconds = ClusterClock.monotonicNanoseconds
-            caches = stats.caches.map(CacheTotals.init)
-            delays = stats.loopDelays.counts
-            processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
+            caches = stats.caches.map(CacheSample.init)
+            loopDelays = stats.loopDelays.counts
+            cpuSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
             evictions = stats.memory.evictions
             missRatioEstimate = stats.missRatioEstimate
         }
 
         /// Returns the activity of each cache since an earlier sample, which may lack the caches that were registered later.
-        func deltas(since earlier: Sample?) -> [CacheTotals] {
+        func deltas(since earlier: Sample?) -> [CacheSample] {
             let before = earlier?.caches ?? []
             return caches.enumerated().map { index, totals in totals.since(index < before.count ? before[index] : nil) }
         }
@@ -89,7 +89,8 @@ final class RecentStatistics: Sendable {
             }
             if let first = state.samples.first {
                 for (index, delta) in sample.deltas(since: first).enumerated() {
-                    state.slowerThanLoaderSince[index] = delta.isUseless ? state.slowerThanLoaderSince[index] ?? sample.nanoseconds : nil
+                    state.slowerThanLoaderSince[index] =
+                        delta.isSlowerThanLoader ? state.slowerThanLoaderSince[index] ?? sample.nanoseconds : nil
                 }
             }
             state.samples.append(sample)
@@ -136,16 +137,16 @@ final class RecentStatistics: Sendable {
         return PeerStatus(
             id: routing.me.description, name: configuration.identity.name, zone: configuration.identity.zone,
             address: record?.address.description ?? "", seconds: seconds(since: history.startedAt ?? now.nanoseconds),
-            reasons: stats.reasons, digest: String(routing.digest, radix: 16),
+            reasons: stats.notReadyReasons, digest: String(routing.digest, radix: 16),
             digestSeconds: seconds(since: history.digest?.since ?? now.nanoseconds),
             ownedSlots: routing.myIndex.map { routing.placement.slotCounts(rank: 0)[$0] } ?? 0,
             unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: stats.nonVotingSlots,
-            storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: stats.nearEntries,
-            connections: stats.links.count, plainConnections: stats.plainConnections, loadersRunning: stats.loadersRunning,
+            storeBytes: memory.usedBytes, storeLimit: memory.limit, entries: memory.entries, nearEntries: stats.nearEntries,
+            connections: stats.connections.count, plainConnections: stats.plainConnections, loadersRunning: stats.loadersRunning,
             regions: stats.regions.map(PeerStatus.Region.init),
-            residentBytes: ProcessStatistics.resident, window: window,
-            processor: before.map { (now.processorSeconds - $0.processorSeconds) / window },
-            loopDelay: zip(now.delays, before?.delays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
+            residentBytes: ProcessStatistics.currentResidentBytes, window: window,
+            processor: before.map { (now.cpuSeconds - $0.cpuSeconds) / window },
+            loopDelay: zip(now.loopDelays, before?.loopDelays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
             evictions: UInt64(max(0, now.evictions - (before?.evictions ?? now.evictions))),
             caches: selected, cachesLeftOut: caches.count - selected.count, hotKeys: topKeys(stats, window: window),
             readTrend: history.readTrend, loadTrend: history.loadTrend,
@@ -186,13 +187,13 @@ final class RecentStatistics: Sendable {
 }
 
 /// A sample of one cache's counters and latency histograms.
-private struct CacheTotals: Sendable {
+private struct CacheSample: Sendable {
     static let counters: [CacheCounter] = [
         .nearHits, .ownHits, .peerHits, .missedUntold, .loads, .loadErrors, .loadsRefused, .sets, .removes,
     ]
     var counts: [UInt64]
-    var reads: [UInt64]
-    var loaders: [UInt64]
+    var readHistogram: [UInt64]
+    var loadHistogram: [UInt64]
     var evictions: UInt64
     /// The total durations of the reads that missed the near cache, and of the loader calls.
     var readNanoseconds: UInt64
@@ -203,16 +204,16 @@ private struct CacheTotals: Sendable {
         counts[3] = cache.counters.misses
         evictions = UInt64(max(0, cache.store.evictions(of: cache.index)))
         let gets = cache.metrics.operations.reading(.get), loads = cache.metrics.loadDuration.durations.reading(.all)
-        (reads, readNanoseconds) = (gets.counts, gets.nanoseconds)
-        (loaders, loadNanoseconds) = (loads.counts, loads.nanoseconds)
+        (readHistogram, readNanoseconds) = (gets.counts, gets.nanoseconds)
+        (loadHistogram, loadNanoseconds) = (loads.counts, loads.nanoseconds)
     }
 
-    func since(_ before: CacheTotals?) -> CacheTotals {
+    func since(_ before: CacheSample?) -> CacheSample {
         guard let before else { return self }
         var delta = self
         for index in counts.indices { delta.counts[index] &-= before.counts[index] }
-        for index in reads.indices { delta.reads[index] &-= before.reads[index] }
-        for index in loaders.indices { delta.loaders[index] &-= before.loaders[index] }
+        for index in readHistogram.indices { delta.readHistogram[index] &-= before.readHistogram[index] }
+        for index in loadHistogram.indices { delta.loadHistogram[index] &-= before.loadHistogram[index] }
         delta.evictions &-= before.evictions
         delta.readNanoseconds &-= before.readNanoseconds
         delta.loadNanoseconds &-= before.loadNanoseconds
@@ -224,7 +225,7 @@ private struct CacheTotals: Sendable {
     var loadCount: UInt64 { counts[4] }
     var loadErrorCount: UInt64 { counts[5] }
     /// Whether the average read took longer than the average load.
-    var isUseless: Bool {
+    var isSlowerThanLoader: Bool {
         readCount > 0 && loadCount > 0
             && PeerStatus.Cache.Costs.isUseless(
                 read: Double(readNanoseconds) / Double(readCount), load: Double(loadNanoseconds) / Double(loadCount))
@@ -237,13 +238,15 @@ extension PeerStatus.Cache {
     ///   - failingSeconds: How long loads have been failing, if known.
     ///   - slowerThanLoaderSeconds: How long reads have been slower than loads.
     fileprivate init(
-        _ cache: UntypedCache, _ totals: CacheTotals, since before: CacheTotals?, failingSeconds: Int?, slowerThanLoaderSeconds: Int?
+        _ cache: UntypedCache, _ totals: CacheSample, since before: CacheSample?, failingSeconds: Int?, slowerThanLoaderSeconds: Int?
     ) {
         let delta = totals.since(before), counts = delta.counts, usage = cache.store.usage(of: cache.index), options = cache.options
         self.init(
-            name: cache.name, isStrict: options.scheme != nil, copies: options.copies, near: counts[0], own: counts[1], peer: counts[2],
+            name: cache.name, isStrict: options.quorumSizes != nil, copies: options.copies, near: counts[0], own: counts[1],
+            peer: counts[2],
             misses: counts[3], loads: counts[4], loadErrors: counts[5], refused: counts[6], writes: counts[7] + counts[8],
-            reads: delta.reads, loaders: delta.loaders, entries: usage.entries, bytes: usage.bytes, evictions: delta.evictions,
+            reads: delta.readHistogram, loaders: delta.loadHistogram, entries: usage.entries, bytes: usage.bytes,
+            evictions: delta.evictions,
             isIrreplaceable: cache.loader == nil && totals.loadCount == 0 && (cache.keysAreSecret || options.ackedBy > 1),
             keysAreSecret: cache.keysAreSecret,
             failure: delta.loadErrorCount == 0

@@ -63,7 +63,7 @@ extension ValueCodec where Value == ByteBuffer {
 }
 
 /// The error for a stored string that is not valid UTF-8.
-struct NotUTF8: Error {}
+struct InvalidUTF8Error: Error {}
 
 extension ValueCodec where Value == String {
     /// A codec that stores strings as UTF-8.
@@ -71,7 +71,7 @@ extension ValueCodec where Value == String {
         ValueCodec(
             name: "utf8", encode: { ByteBuffer(string: $0) },
             decode: { buffer in
-                guard let text = String(validating: buffer.readableBytesView, as: UTF8.self) else { throw NotUTF8() }
+                guard let text = String(validating: buffer.readableBytesView, as: UTF8.self) else { throw InvalidUTF8Error() }
                 return text
             })
     }
@@ -95,7 +95,7 @@ extension ValueCodec {
             },
             decode: { bytes in
                 var bytes = bytes
-                guard bytes.readInteger(as: UInt64.self) != nil else { throw NoVersion() }
+                guard bytes.readInteger(as: UInt64.self) != nil else { throw MissingVersionError() }
                 return try self.decode(bytes)
             })
         codec.isVersioned = true
@@ -104,7 +104,7 @@ extension ValueCodec {
 }
 
 /// The error for a stored value that is too short to contain a source version.
-struct NoVersion: Error {}
+struct MissingVersionError: Error {}
 
 extension CodingStack {
     /// Returns an upper bound for how deeply arrays and objects are nested in a JSON text.

@@ -72,11 +72,11 @@ extension CachePeer {
         _ name: String, initially: Value, refreshEvery: Duration, codec: ValueCodec<Value> = .json,
         loader: @escaping @Sendable () async throws -> Value
     ) -> Everywhere<Value> {
-        let valueBytesMax = valueBytesMax, limit = valueLimit
+        let valueBytesMax = valueBytesMax, limit = valueLimitDescription
         // Use the unqualified type name, because the qualified name of a private type contains an address that differs between processes.
         let value = everywhereValues.value(named: name, of: ObjectIdentifier(Value.self)) { failure in
             EverywhereValue(
-                name: name, type: "\(Value.self)\u{0}\(codec.name)", refreshEvery: refreshEvery,
+                name: name, typeFingerprint: "\(Value.self)\u{0}\(codec.name)", refreshEvery: refreshEvery,
                 initially: NearBox(initially),
                 cluster: cluster, near: engine.coherence.near, loaders: engine.loaders, failure: failure,
                 load: {

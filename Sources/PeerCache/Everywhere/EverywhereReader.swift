@@ -19,7 +19,7 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     struct Hit {
         @usableFromInline let object: UnsafeRawPointer
         /// The reader's epoch record, or nil if none was available and the object was retained instead.
-        fileprivate let line: NearReaders.Line?
+        fileprivate let epochRecord: NearReaders.ReaderSlot?
     }
 
     /// Pins the current object. Copy the value and call ``leave(_:)`` immediately, without suspending or running user code in between.
@@ -28,13 +28,15 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     @usableFromInline
     @inline(never)
     func enter() -> Hit {
-        guard let record = readers.enter() else { return Hit(object: value._withUnsafeGuaranteedRef { $0.retained() }, line: nil) }
-        return Hit(object: pointer.pointee.load(ordering: .acquiring), line: record)
+        guard let record = readers.enter() else {
+            return Hit(object: value._withUnsafeGuaranteedRef { $0.retainCurrentObject() }, epochRecord: nil)
+        }
+        return Hit(object: pointer.pointee.load(ordering: .acquiring), epochRecord: record)
     }
 
     @usableFromInline
     @inline(never)
     func leave(_ hit: Hit) {
-        if let record = hit.line { readers.leave(record) } else { Unmanaged<AnyObject>.fromOpaque(hit.object).release() }
+        if let record = hit.epochRecord { readers.leave(record) } else { Unmanaged<AnyObject>.fromOpaque(hit.object).release() }
     }
 }

@@ -38,7 +38,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     let near: NearStore
     /// A retained pointer to the object that readers see. It is only changed under the lock of `state`.
     let currentObject: EverywhereReader.ObjectPointer
-    let type: UInt32
+    let typeFingerprint: UInt32
     private let cluster: Cluster
     private let loaders: TaskOwner
     /// The reason why the value is invalid and will never be loaded, or nil if it is valid.
@@ -51,16 +51,17 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     private static let requestTimeout = RequestTimeout(.seconds(10))
     private static let fallbackNanoseconds: Int64 = 3_000_000_000
-    private static let confirmNanoseconds: Int64 = 15_000_000_000
+    private static let ackTimeoutNanoseconds: Int64 = 15_000_000_000
 
     init(
-        name: String, type: String, refreshEvery: Duration, initially: any AnyObject & Sendable, cluster: Cluster, near: NearStore,
+        name: String, typeFingerprint: String, refreshEvery: Duration, initially: any AnyObject & Sendable, cluster: Cluster,
+        near: NearStore,
         loaders: TaskOwner, failure: PeerCacheError?,
         load: @escaping @Sendable () async throws -> Content, decode: @escaping @Sendable (ByteBuffer) throws -> Content
     ) {
         (self.name, self.cluster, self.near, self.loaders, self.load, self.decode) = (name, cluster, near, loaders, load, decode)
-        self.type = UInt32(truncatingIfNeeded: publicHash(type))
-        self.failure = failure ?? Self.problem(name, refreshEvery)
+        self.typeFingerprint = UInt32(truncatingIfNeeded: publicHash(typeFingerprint))
+        self.failure = failure ?? Self.validationError(name, refreshEvery)
 
         currentObject = .allocate(capacity: 1)
         currentObject.initialize(to: Atomic(UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(initially).toOpaque())))
@@ -73,7 +74,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         currentObject.deallocate()
     }
 
-    private static func problem(_ name: String, _ refreshEvery: Duration) -> PeerCacheError? {
+    private static func validationError(_ name: String, _ refreshEvery: Duration) -> PeerCacheError? {
         guard 1...WireLimits.cacheNameBytesMax ~= name.utf8.count else {
             return PeerCacheError(
                 .invalidConfiguration, "an everywhere value's name has \(name.utf8.count) bytes; use 1...\(WireLimits.cacheNameBytesMax)")
@@ -94,7 +95,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Returns the current object, retained. This is the slow path for a reader that cannot get an epoch record.
-    func retained() -> UnsafeRawPointer {
+    func retainCurrentObject() -> UnsafeRawPointer {
         state.withLock { _ in
             UnsafeRawPointer(Unmanaged<AnyObject>.fromOpaque(currentObject.pointee.load(ordering: .acquiring)).retain().toOpaque())
         }
@@ -110,7 +111,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Wakes the waiting callers after the peer's tasks have stopped.
-    func stopped() { changes.notify() }
+    func wakeWaiters() { changes.notify() }
 
     // MARK: Steps
 
@@ -123,7 +124,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 let running = state.machine.running
                 obsoleteTasks = state.tasks.keys.filter { !running.contains($0) }.compactMap { state.tasks.removeValue(forKey: $0) }
             }
-            guard cluster.lifecycle.isRunning || state.machine.isAwaited || state.urgentWaiters > 0 else { return [] }
+            guard cluster.lifecycle.isRunning || state.machine.hasWaitingReloads || state.urgentWaiters > 0 else { return [] }
             Self.updateMembership(cluster.routing, &state.machine)
             let effects = state.machine.step(now: cluster.clock.now())
             for case .timeOut(let number) in effects {
@@ -136,10 +137,10 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         for effect in effects {
             switch effect {
             case .compare(let other):
-                let task = cluster.tasks.start { self.handleResponse(by: other, await self.compare(with: other)) }
+                let task = cluster.tasks.start { self.handleResponse(from: other, await self.compare(with: other)) }
                 if task == nil { state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) } }
             case .load(let number): load(number)
-            case .timeOut: handleFailure()
+            case .timeOut: fallBackAndWarn()
             }
         }
     }
@@ -167,7 +168,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
     }
 
-    private func handleResponse(by other: PeerID, _ response: EverywhereMachine.Response) {
+    private func handleResponse(from other: PeerID, _ response: EverywhereMachine.Response) {
         state.withLock { $0.machine.answered(by: other, response, now: cluster.clock.now()) }
         step()
     }
@@ -179,17 +180,17 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 // Take the stamp inside the task, because the task may start late, and with an earlier stamp its result would lose to older
                 // data. The new stamp exceeds the current value's stamp, so that the result replaces that value.
                 let localStamp = self.state.withLock { $0.machine.latestStamp }
-                let stamp = cluster.mint(above: localStamp)
-                do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
-                    self.failed(number, error)
+                let stamp = cluster.makeStamp(above: localStamp)
+                do { self.handleLoadResult(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
+                    self.handleLoadError(number, error)
                 }
             }
             return state.tasks[number] != nil
         }
-        if !isStarted { failed(number, PeerCacheError(.overloaded, "Too many loaders are running. See `limits.loadsMax`.")) }
+        if !isStarted { handleLoadError(number, PeerCacheError(.overloaded, "Too many loaders are running. See `limits.loadsMax`.")) }
     }
 
-    private func loaded(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
+    private func handleLoadResult(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
         // Finish the load and store its result under one lock. Otherwise a concurrent `step()` would start another refresh of the old
         // value.
         let (hadFailed, old): (Bool, UnsafeRawPointer?) = state.withLock { state in
@@ -206,19 +207,19 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         step()
     }
 
-    private func failed(_ number: UInt64, _ error: any Error) {
+    private func handleLoadError(_ number: UInt64, _ error: any Error) {
         let isCurrentFailure = state.withLock { state in
             state.tasks[number] = nil
             guard state.machine.loaded(number, under: nil, now: cluster.clock.now()) == .failed else { return false }
             state.noteFailure(number, error)
             return true
         }
-        if isCurrentFailure { handleFailure() }
+        if isCurrentFailure { fallBackAndWarn() }
         step()
     }
 
     /// Logs the first of a series of load failures. If readers have no loaded value yet, serves one from another application version.
-    private func handleFailure() {
+    private func fallBackAndWarn() {
         retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.latest.map { publish($0.object) } : nil })
         let error: (any Error)? = state.withLock { state in
             defer { state.hasFailed = true }
@@ -233,7 +234,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Adopts a value if the state machine accepts it, and returns the old object for the caller to ``retire(_:)`` after unlocking.
     /// - Parameter schema: The value's fingerprint on the instance that loaded it.
     private func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
-        guard state.machine.take(stamp, isComplete: schema == content.schema) else { return nil }
+        guard state.machine.accept(stamp, isComplete: schema == content.schema) else { return nil }
         (state.latest, state.loadedSchema) = (content, schema)
         return state.machine.visibleStamp == stamp ? publish(content.object) : nil
     }
@@ -251,12 +252,12 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Sends this instance's stamp to another instance, and adopts that instance's value if it is newer.
     private func compare(with other: PeerID) async -> EverywhereMachine.Response {
         let (localStamp, digest) = state.withLock { ($0.machine.latestStamp, $0.machine.digest) }
-        let message = Message(.compareEverywhere(localStamp, placement: digest), cache: Array(name.utf8), fingerprint: type)
+        let message = Message(.compareEverywhere(localStamp, placement: digest), cache: Array(name.utf8), fingerprint: typeFingerprint)
         switch await cluster.call(other, message, timeout: Self.requestTimeout) {
         case .everywhere(_, localStamp, _): return .has(localStamp)
         case .everywhere(let bytes, let stamp, let schema):
             guard cluster.clock.accepts(stamp) else { return .none }
-            guard let content = try? decode(bytes) else { return incompatible(with: other) }
+            guard let content = try? decode(bytes) else { return reportIncompatible(with: other) }
             // Older PeerCache versions send no schema fingerprint, so `adopt` treats their values as incomplete if the type has properties.
             retire(state.withLock { adopt(content, stamp, schema: schema, &$0) })
             if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
@@ -265,10 +266,10 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                     metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
             }
             return .noNewerValue
-        case .notOwner: return .disagrees
+        case .notOwner: return .membersDiffer
         case .rejected(.abstained): return .unknownMember
         case .noLoader, .rejected(.unsupported): return .notRegistered
-        case .rejected(.incompatible): return incompatible(with: other)
+        case .rejected(.incompatible): return reportIncompatible(with: other)
         case .unanswered(.overloaded) where !hasWarnedOfOverload.exchange(true, ordering: .relaxed):
             cluster.logger.warning(
                 "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
@@ -279,7 +280,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Warns once that another instance uses a different type or codec. Each version loads its own value until the deploy ends.
-    private func incompatible(with other: PeerID) -> EverywhereMachine.Response {
+    private func reportIncompatible(with other: PeerID) -> EverywhereMachine.Response {
         if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
             cluster.logger.warning(
                 "Another peer registered this everywhere value with a different type or codec; each peer loads it separately",
@@ -289,8 +290,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Handles another instance's stamp, and fetches its value if that is newer. Called on the connection's event loop.
-    func answer(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
-        guard type == self.type, failure == nil else { return reply.reject(.incompatible) }
+    func handleComparison(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
+        guard type == self.typeFingerprint, failure == nil else { return reply.reject(.incompatible) }
         guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
         if replyToComparison(stamp, digest, reply) { return }
         callers.start(reply) {
@@ -309,7 +310,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             // An observer accepts no requests, so a newer value cannot be fetched from it.
             let result: EverywhereMachine.ComparisonResult =
                 reply.connection.role == .observer
-                ? localStamp > stamp ? .newer : .same(agrees: true)
+                ? localStamp > stamp ? .newer : .same(isAcknowledged: true)
                 : state.machine.handleComparison(by: reply.connection.peer, stamp, digest: digest)
             return (result, state.latest?.bytes ?? ByteBuffer(), state.loadedSchema, localStamp)
         }
@@ -361,7 +362,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         try await cluster.lifecycle.waitUntilStarted()
         // If another instance's value supersedes this load, load again with a higher stamp. With clock skew, the other value may have been
         // loaded earlier despite its later stamp.
-        var confirmationTime = Self.confirmNanoseconds
+        var confirmationTime = Self.ackTimeoutNanoseconds
         if try await loadClusterWide(within: &confirmationTime) { _ = try await loadClusterWide(within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
             throw PeerCacheError(

@@ -40,7 +40,7 @@ final class EverywhereValues: Plugin {
         switch event {
         case .tick: for value in all { value.step() }
         case .clockMovedBack: for value in all { value.reset() }
-        case .stopped: for value in all { value.stopped() }
+        case .stopped: for value in all { value.wakeWaiters() }
         default: break
         }
     }
@@ -49,7 +49,7 @@ final class EverywhereValues: Plugin {
         guard case .compareEverywhere(let stamp, let placement) = message.request else { return false }
         let name = String(decoding: message.cache, as: UTF8.self)
         if let value = state.withLock({ $0.byName[name]?.value }) {
-            value.answer(stamp, under: placement, type: message.fingerprint, message.reply, callers)
+            value.handleComparison(stamp, under: placement, type: message.fingerprint, message.reply, callers)
         } else {
             message.reply.send(.noLoader())
         }

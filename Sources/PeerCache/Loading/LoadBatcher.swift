@@ -14,7 +14,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         /// The task that collects keys and then calls the loader.
         var task: UInt64?
         /// The bytes of the keys. Empty until the loader is called.
-        var loading: Set<[UInt8]> = []
+        var loadingKeys: Set<[UInt8]> = []
     }
     /// The context in which a load was requested. Only loads with the same origin share a batch.
     private struct Origin: Hashable, Sendable {
@@ -29,11 +29,11 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         /// The batch that still accepts keys, for each origin. Reads made inside a loader must not share a batch with new requests. The
         /// loader would then also wait for the reads that those requests make, and under steady traffic it would never finish.
         var openBatches: [Origin: UInt64] = [:]
-        var last: UInt64 = 0
+        var lastID: UInt64 = 0
 
-        mutating func next() -> UInt64 {
-            last += 1
-            return last
+        mutating func makeID() -> UInt64 {
+            lastID += 1
+            return lastID
         }
     }
 
@@ -51,13 +51,13 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         (self.countMax, self.tasks, self.loader) = (max(1, countMax), tasks, loader)
     }
 
-    func isLoading(_ key: [UInt8]) -> Bool { state.withLock { $0.batches.values.contains { $0.loading.contains(key) } } }
+    func isLoading(_ key: [UInt8]) -> Bool { state.withLock { $0.batches.values.contains { $0.loadingKeys.contains(key) } } }
 
-    var largestRunningBatch: Int { state.withLock { state in state.batches.values.map(\.loading.count).max() ?? 0 } }
+    var largestRunningBatch: Int { state.withLock { state in state.batches.values.map(\.loadingKeys.count).max() ?? 0 } }
 
     /// Loads a key as part of a batch. Returns nil if too many batches are already running.
     func load(_ key: Key) async throws -> Loaded<Value>? {
-        let id = state.withLock { $0.next() }, origin = Origin(depth: LoadContext.currentDepth, privateLoads: PrivateLoads.joining)
+        let id = state.withLock { $0.makeID() }, origin = Origin(depth: LoadContext.currentDepth, privateLoads: PrivateLoads.joining)
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { (waiter: Waiter) in
                 addWaiter(key, id, waiter, origin: origin)
@@ -76,7 +76,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
                 if state.batches[batch]?.keys.count == countMax { state.openBatches[origin] = nil }
                 return true
             }
-            let batch = state.next()
+            let batch = state.makeID()
             // The task cannot finish before its batch is registered, because its first step takes this lock.
             guard let task = tasks.start({ await self.run(batch, origin: origin) }) else { return false }
             state.batches[batch] = Batch(keys: [key], waiters: [id: (key, waiter)], task: task)
@@ -120,7 +120,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             calls[call].keys.append(key)
             calls[call].bytes.insert(key.keyBytes)
         }
-        state.withLock { [seen] in $0.batches[batch]?.loading = seen }
+        state.withLock { [seen] in $0.batches[batch]?.loadingKeys = seen }
         for call in calls {
             let context = LoadContext(
                 depth: origin.depth, batcher: ObjectIdentifier(self), privateLoads: origin.privateLoads ?? PrivateLoads())

@@ -3,10 +3,10 @@ package import PeerCacheEngine
 /// Atomic access to several keys, for the transactions, scripts and multi-key commands of the Redis port.
 extension ByteCache {
     /// Whether the cache is strict, in which case it supports only reads and plain writes.
-    package var isStrict: Bool { cache.options.scheme != nil }
+    package var isStrict: Bool { cache.options.quorumSizes != nil }
 
     /// Throws the error of ``change(_:_:)`` if the cache is strict.
-    package func refuseIfStrict() throws { if isStrict { throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache) } }
+    package func rejectIfStrict() throws { if isStrict { throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache) } }
 
     /// Locks keys and reads them without running loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
     /// - Parameters:

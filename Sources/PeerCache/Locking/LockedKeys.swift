@@ -46,7 +46,7 @@ package struct LockedKeys: Sendable {
     private let cache: UntypedCache
     private let lock: KeyLock
     /// The keys that each peer may have locked, including those of requests that got no reply.
-    private var requested: [PeerID: Set<[UInt8]>] = [:]
+    private var requestedKeys: [PeerID: Set<[UInt8]>] = [:]
     /// The monotonic time and the cluster's time before the first lock was requested.
     private let start: (nanoseconds: Int64, stamp: Stamp)
     private var cluster: Cluster { cache.cluster }
@@ -107,9 +107,9 @@ package struct LockedKeys: Sendable {
             var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
             while !rest.isEmpty {
                 try Task.checkCancellation()
-                guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timedOut }
+                guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timeoutError }
                 let batch = KeyBatch(prefixOf: rest), fences = batch.keys.map(cache.invalidationFence)
-                if lock.token != 0 { requested[owner, default: []].formUnion(batch.keys.map(\.bytes)) }
+                if lock.token != 0 { requestedKeys[owner, default: []].formUnion(batch.keys.map(\.bytes)) }
                 switch try await request(batch, from: owner, routing, withValues: valueBytesMax != nil) {
                 case .unsupported: return false
                 case .retry: throw Refused()
@@ -134,8 +134,8 @@ package struct LockedKeys: Sendable {
 
     private mutating func acquire(_ keys: [HashedKey], at voters: VoterLocks) async throws {
         for (voter, keys) in voters.groupedByVoter(keys, cluster.routing) {
-            requested[voter] = Set(keys.map(\.bytes))
-            guard try await voters.acquire(keys, at: voter, lock) else { throw timedOut }
+            requestedKeys[voter] = Set(keys.map(\.bytes))
+            guard try await voters.acquire(keys, at: voter, lock) else { throw timeoutError }
         }
         for key in keys { entries[key.bytes] = Entry(version: .zero, readAt: .zero, valueBytesMax: cluster.valueBytesMax) }
     }
@@ -151,7 +151,7 @@ package struct LockedKeys: Sendable {
             return found
         }
         // Fail if the lock's lease expired during the reads, because other commands may have written the keys since.
-        guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else { throw timedOut }
+        guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else { throw timeoutError }
         let now = cluster.now
         for case (let index, let found?) in values {
             entries[keys[index].bytes] = Entry(
@@ -195,7 +195,7 @@ package struct LockedKeys: Sendable {
         return .locked(reply)
     }
 
-    private var timedOut: PeerCacheError {
+    private var timeoutError: PeerCacheError {
         PeerCacheError(
             .overloaded,
             "cache \"\(cache.name)\": timed out locking the keys, because they are in use or their owner is unavailable. Nothing was written"
@@ -203,12 +203,12 @@ package struct LockedKeys: Sendable {
     }
 
     /// Counts each key of a strict cache as a hit or a miss, which locking alone does not do.
-    package func countReads() { for (key, entry) in entries { cache.count(cache.key(key), entry.source) } }
+    package func countReads() { for (key, entry) in entries { cache.recordRead(cache.key(key), entry.source) } }
 
     /// Releases the remaining locks without waiting for a reply, because a lock also ends when its lease expires or its connection closes.
     /// - Parameter retained: The keys to leave locked. Each of them is unlocked when it is written.
     package func release(except retained: Set<[UInt8]> = []) {
-        for (owner, keys) in requested { release(keys.subtracting(retained).map(cache.key), at: owner) }
+        for (owner, keys) in requestedKeys { release(keys.subtracting(retained).map(cache.key), at: owner) }
     }
 
     private func release(_ keys: [HashedKey], at owner: PeerID) {
@@ -273,7 +273,7 @@ package struct LockedKeys: Sendable {
     }
 
     private func writeByQuorum(_ content: Content, to key: HashedKey) async throws {
-        defer { for (voter, keys) in requested where keys.contains(key.bytes) { release([key], at: voter) } }
+        defer { for (voter, keys) in requestedKeys where keys.contains(key.bytes) { release([key], at: voter) } }
         guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else {
             throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key expired before the key was written")
         }

@@ -11,17 +11,17 @@ struct VoterLocks: Sendable {
     private static let readTimeout = RequestTimeout(.seconds(6))
 
     let cache: UntypedCache
-    let scheme: QuorumScheme
+    let quorumSizes: QuorumSizes
     private var cluster: Cluster { cache.cluster }
 
     /// Returns nil if the cache has no voters.
     init?(_ cache: UntypedCache) {
-        guard let scheme = cache.scheme else { return nil }
-        (self.cache, self.scheme) = (cache, scheme)
+        guard let scheme = cache.quorumSizes else { return nil }
+        (self.cache, self.quorumSizes) = (cache, scheme)
     }
 
     private func voters(of key: HashedKey, _ routing: Routing) -> [PeerID] {
-        routing.replicas(key.hash, copies: max(scheme.copies, Self.votersMin))
+        routing.replicas(key.hash, copies: max(quorumSizes.copies, Self.votersMin))
     }
 
     /// Groups keys by the peers that hold their locks. Peers and keys are in lock order.
@@ -42,7 +42,7 @@ struct VoterLocks: Sendable {
             guard wait > 0 else { return false }
             let timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
             let request = Request.lock(
-                token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, scheme: scheme)
+                token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, quorumSizes: quorumSizes)
             switch await cluster.call(voter, cache.message(request, body: batch.encoded), timeout: timeout, failsIfUnresponsive: true) {
             case .body: continue
             case .timedOut: return false
@@ -61,7 +61,7 @@ struct VoterLocks: Sendable {
         // Remove duplicate keys, because they would count one voter's answer twice.
         let keys = Set(keys.map(\.bytes)).map(cache.key), routing = cluster.routing
         var pendingResponses: [[UInt8]: Int] = [:]
-        for key in keys { pendingResponses[key.bytes] = max(voters(of: key, routing).count / 2 + 1, scheme.readFrom) }
+        for key in keys { pendingResponses[key.bytes] = max(voters(of: key, routing).count / 2 + 1, quorumSizes.readFrom) }
         await withTaskGroup(of: [HashedKey].self) { group in
             for (voter, keys) in groupedByVoter(keys, routing) {
                 for batch in KeyBatch.all(of: keys) { group.addTask { await waitToRead(batch, at: voter) ? batch.keys : [] } }
@@ -80,7 +80,7 @@ struct VoterLocks: Sendable {
             for key in batch.keys { await cache.updateQueue.waitToRead(key.bytes) }
             return true
         }
-        let message = cache.message(.lock(token: 0, waitMilliseconds: 0, isReadOnly: false, scheme: scheme), body: batch.encoded)
+        let message = cache.message(.lock(token: 0, waitMilliseconds: 0, isReadOnly: false, quorumSizes: quorumSizes), body: batch.encoded)
         return await cluster.call(voter, message, timeout: Self.readTimeout, failsIfUnresponsive: true).status == .ok
     }
 }

@@ -5,7 +5,7 @@ struct LoopProbe: Sendable {
     /// The loops with an outstanding probe, and the time at which each probe was submitted.
     private final class PendingProbes: Sendable { let loops = Lock<[ObjectIdentifier: Int64]>([:]) }
 
-    let delays = StripedHistograms<CacheMetrics.Single>(.delays)
+    let delays = StripedHistograms<CacheMetrics.SingleSeries>(.delays)
     private let pending = PendingProbes()
 
     /// Probes every loop, once per second. If a loop's last probe is still pending, its delay so far is recorded instead, so that a

@@ -66,7 +66,7 @@ extension Metric {
     // MARK: The peer
 
     private static let peers: [Metric] = [
-        gauge("ready", "1 if the peer is ready, otherwise 0") { $0.reasons.isEmpty ? 1 : 0 },
+        gauge("ready", "1 if the peer is ready, otherwise 0") { $0.notReadyReasons.isEmpty ? 1 : 0 },
         gauge("members", "Peers that store keys, including this one") { Double($0.routing.view?.placed.count ?? 1) },
         gauge("owned_slots", "Slots owned by this peer, out of 16384") { stats in
             Double(stats.routing.myIndex.map { stats.routing.placement.slotCounts(rank: 0)[$0] } ?? 0)
@@ -85,7 +85,7 @@ extension Metric {
                 ]
                 return counts.map { MetricSample(stats.labels, $0, .gauge(Double($1))) }
             }),
-        gauge("store_bytes", "Bytes used by the store, including overhead") { Double($0.memory.counted) },
+        gauge("store_bytes", "Bytes used by the store, including overhead") { Double($0.memory.usedBytes) },
         gauge("store_limit_bytes", "Capacity of the store in bytes") { Double($0.memory.limit) },
         Metric(
             name: "hit_ratio", kind: .gauge,
@@ -136,7 +136,7 @@ extension Metric {
         Metric(
             name: "rpc_duration_seconds", kind: .histogram, help: "Duration of requests to other peers", label: "kind",
             source: .read { stats in
-                CallKind.allCases.map { MetricSample(stats.labels, "\($0)", .histogram(stats.calls.reading($0))) }
+                CallKind.allCases.map { MetricSample(stats.labels, "\($0)", .histogram(stats.callDurations.reading($0))) }
             }),
         link("link_calls_total", "Requests to a peer since its connection opened") { .count($0.calls) },
         link("link_call_seconds_total", "Total duration of requests to a peer since its connection opened") {
@@ -153,11 +153,11 @@ extension Metric {
             "sharers_displaced_total", "Keys dropped from other peers' near caches because the owner had no room to track them",
             .sharersDisplaced),
         peer("clock_skews_total", "Writes from other peers rejected because their stamp was too far in the future", .clockSkew),
-        gauge("connections", "Currently connected peers") { Double($0.links.count) },
+        gauge("connections", "Currently connected peers") { Double($0.connections.count) },
         gauge("connections_plain", "Unencrypted connections, including those of observers") { Double($0.plainConnections) },
-        counter("connections_opened_total", "Connections opened to and from other peers") { $0.counts.connectionsOpened },
-        counter("handshakes_refused_total", "Handshakes rejected because too many arrived") { $0.counts.handshakesRefused },
-        counter("frames_refused_total", "Frames that violated the protocol") { $0.counts.framesRefused },
+        counter("connections_opened_total", "Connections opened to and from other peers") { $0.transportCounts.connectionsOpened },
+        counter("handshakes_refused_total", "Handshakes rejected because too many arrived") { $0.transportCounts.handshakesRefused },
+        counter("frames_refused_total", "Frames that violated the protocol") { $0.transportCounts.framesRefused },
     ]
 
     // MARK: Membership
@@ -172,8 +172,8 @@ extension Metric {
             name: "gossip_messages_total", kind: .counter, help: "Membership messages", label: "direction",
             source: .read { stats in
                 [
-                    MetricSample(stats.labels, "sent", .count(stats.counts.gossipSent)),
-                    MetricSample(stats.labels, "received", .count(stats.counts.gossipReceived)),
+                    MetricSample(stats.labels, "sent", .count(stats.transportCounts.gossipSent)),
+                    MetricSample(stats.labels, "received", .count(stats.transportCounts.gossipReceived)),
                 ]
             }),
         gauge("gossip_health", "0 when healthy; rises to 7 as this peer misses responses and extends its timeouts") {
@@ -181,7 +181,7 @@ extension Metric {
         },
         Metric(
             name: "stalled_seconds_total", kind: .counter, help: "Time for which the process was paused, as seen by the failure detector",
-            source: .read { [MetricSample($0.labels, nil, .nanoseconds($0.counts.stalledNanoseconds))] }),
+            source: .read { [MetricSample($0.labels, nil, .nanoseconds($0.transportCounts.stalledNanoseconds))] }),
         Metric(
             name: "event_loop_delay_seconds", kind: .histogram,
             help: "Time that a new task waits for an event loop, sampled on each loop once a second",
@@ -191,7 +191,7 @@ extension Metric {
     // MARK: The process
 
     private static let process: [Metric] = [
-        process("process_cpu_seconds_total", .counter, "Total user and system CPU time in seconds") { $0.processorSeconds },
+        process("process_cpu_seconds_total", .counter, "Total user and system CPU time in seconds") { $0.cpuSeconds },
         process("process_resident_memory_bytes", .gauge, "Resident memory") { $0.residentBytes.map(Double.init) },
         process("process_open_fds", .gauge, "Open file descriptors") { $0.openFiles.map(Double.init) },
         process("process_max_fds", .gauge, "Maximum number of open file descriptors") { $0.openFilesMax.map(Double.init) },
@@ -232,14 +232,15 @@ extension Metric {
     /// The most peers for which per-peer series are reported. The number of such series grows quadratically with the cluster's size.
     private static let linksMax = 32
 
-    private static func link(_ name: String, _ help: String, _ read: @escaping @Sendable (LinkTraffic) -> MetricSample.Value) -> Metric {
+    private static func link(_ name: String, _ help: String, _ read: @escaping @Sendable (TrafficCounters) -> MetricSample.Value) -> Metric
+    {
         Metric(
             name: name, kind: .counter, help: help, label: "peer",
             source: .read { stats in
-                guard stats.links.count <= linksMax else { return [] }
+                guard stats.connections.count <= linksMax else { return [] }
                 // Label each peer by name or address, because its ID changes at every restart.
                 var seen: Set<String> = []
-                return stats.links.compactMap { link in
+                return stats.connections.compactMap { link in
                     let address = link.record.address.description, name = link.record.name
                     let label = name.isEmpty || seen.contains(name) ? address : name
                     return seen.insert(label).inserted ? MetricSample(stats.labels, label, read(link.traffic)) : nil

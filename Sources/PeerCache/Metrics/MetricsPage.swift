@@ -4,21 +4,21 @@ internal import PeerCacheEngine
 struct MetricsPage {
     static let contentType = "text/plain; version=0.0.4; charset=utf-8"
 
-    private var page = ByteBuffer()
+    private var buffer = ByteBuffer()
 
     /// Renders the page, which has about 200 lines for the peer and 100 for each cache. Takes O(samples) time.
     static func text(_ stats: PeerStatistics) -> ByteBuffer {
         var stats = stats, page = MetricsPage()
         stats.process = ProcessStatistics()
-        page.page.reserveCapacity(32 * 1024 + stats.caches.count * 12 * 1024)
+        page.buffer.reserveCapacity(32 * 1024 + stats.caches.count * 12 * 1024)
         for metric in Metric.all { page.write(metric, metric.samples(stats)) }
-        return page.page
+        return page.buffer
     }
 
     private mutating func write(_ metric: Metric, _ samples: [MetricSample]) {
         if samples.isEmpty { return }
         let name = metric.fullName
-        page.writeString("# HELP \(name) \(metric.help)\n# TYPE \(name) \(metric.kind.rawValue)\n")
+        buffer.writeString("# HELP \(name) \(metric.help)\n# TYPE \(name) \(metric.kind.rawValue)\n")
         for sample in samples {
             var labels = sample.labels.text
             if let labelName = metric.label, let value = sample.label {
@@ -26,8 +26,8 @@ struct MetricsPage {
             }
             switch sample.value {
             case .count(let count): line(name, labels, count)
-            case .nanoseconds(let count): line(name, labels, Double(count) / 1_000_000_000)
-            case .gauge(let value): line(name, labels, value)
+            case .nanoseconds(let count): writeLine(name, labels, Double(count) / 1_000_000_000)
+            case .gauge(let value): writeLine(name, labels, value)
             case .histogram(let reading): write(name, labels, reading)
             }
         }
@@ -38,38 +38,38 @@ struct MetricsPage {
         var sum: UInt64 = 0
         for (bound, count) in zip(reading.buckets.labels, reading.counts) {
             sum &+= count
-            page.writeString(start)
-            page.writeString(bound)
-            page.writeStaticString("\"} ")
+            buffer.writeString(start)
+            buffer.writeString(bound)
+            buffer.writeStaticString("\"} ")
             write(sum)
         }
-        line(name + "_sum", labels, Double(reading.nanoseconds) / 1_000_000_000)
+        writeLine(name + "_sum", labels, Double(reading.nanoseconds) / 1_000_000_000)
         line(name + "_count", labels, sum)
     }
 
-    private mutating func begin(_ name: String, _ labels: String) {
-        page.writeString(name)
+    private mutating func writeSeriesName(_ name: String, _ labels: String) {
+        buffer.writeString(name)
         if !labels.isEmpty {
-            page.writeStaticString("{")
-            page.writeString(labels)
-            page.writeStaticString("}")
+            buffer.writeStaticString("{")
+            buffer.writeString(labels)
+            buffer.writeStaticString("}")
         }
-        page.writeStaticString(" ")
+        buffer.writeStaticString(" ")
     }
 
-    private mutating func line(_ name: String, _ labels: String, _ value: Double) {
+    private mutating func writeLine(_ name: String, _ labels: String, _ value: Double) {
         if let whole = UInt64(exactly: value) { return line(name, labels, whole) }
-        begin(name, labels)
-        page.writeString("\(value)\n")
+        writeSeriesName(name, labels)
+        buffer.writeString("\(value)\n")
     }
 
     private mutating func line(_ name: String, _ labels: String, _ value: UInt64) {
-        begin(name, labels)
+        writeSeriesName(name, labels)
         write(value)
     }
 
     private mutating func write(_ value: UInt64) {
-        page.writeString(String(value))
-        page.writeStaticString("\n")
+        buffer.writeString(String(value))
+        buffer.writeStaticString("\n")
     }
 }

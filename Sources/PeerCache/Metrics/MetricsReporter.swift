@@ -17,7 +17,7 @@ final class MetricsReporter: Sendable {
     private struct State {
         var handlers: [Key: (handler: Handler, round: UInt64)] = [:]
         var round: UInt64 = 0
-        var timers = 0
+        var timerCount = 0
     }
     /// The most durations to report per second, in total and per histogram, because backends such as StatsD send a packet for each.
     private static let durationsMax = 2000, durationsPerHistogramMax = 100
@@ -51,11 +51,13 @@ final class MetricsReporter: Sendable {
     }
 
     /// Creates a new peer's metrics without recording values, so that the backend lists them before the peer runs.
-    func announce(_ stats: PeerStatistics) {
+    func createHandlers(_ stats: PeerStatistics) {
         let samples = Self.samples(stats)
         state.withLock { state in
             for (index, metric, sample) in samples {
-                state.handlers[Key(metric: index, labels: sample.labels.text, label: sample.label)] = (make(metric, sample), state.round)
+                state.handlers[Key(metric: index, labels: sample.labels.text, label: sample.label)] = (
+                    makeHandler(metric, sample), state.round
+                )
             }
         }
     }
@@ -71,18 +73,18 @@ final class MetricsReporter: Sendable {
                 entry.handler.destroy()
                 state.handlers[key] = nil
             }
-            state.timers = state.handlers.values.count { if case .timer = $0.handler { true } else { false } }
+            state.timerCount = state.handlers.values.count { if case .timer = $0.handler { true } else { false } }
         }
     }
 
     private func report(_ index: Int, _ metric: Metric, _ sample: MetricSample, _ state: inout State) {
         let key = Key(metric: index, labels: sample.labels.text, label: sample.label)
-        var handler = state.handlers[key]?.handler ?? make(metric, sample)
-        handler.report(sample.value, durationsMax: UInt64(min(Self.durationsPerHistogramMax, Self.durationsMax / max(1, state.timers))))
+        var handler = state.handlers[key]?.handler ?? makeHandler(metric, sample)
+        handler.report(sample.value, durationsMax: UInt64(min(Self.durationsPerHistogramMax, Self.durationsMax / max(1, state.timerCount))))
         state.handlers[key] = (handler, state.round)
     }
 
-    private func make(_ metric: Metric, _ sample: MetricSample) -> Handler {
+    private func makeHandler(_ metric: Metric, _ sample: MetricSample) -> Handler {
         let extraLabel = metric.label.flatMap { name in sample.label.map { (name, $0) } }
         let name = metric.fullName, labels = sample.labels.pairs + (extraLabel.map { [$0] } ?? [])
         return switch sample.value {

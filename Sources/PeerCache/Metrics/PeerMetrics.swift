@@ -8,13 +8,13 @@ final class PeerMetrics: Sendable {
     private let factory: (any MetricsFactory)?
     /// The swift-metrics reporter, or nil if no metrics backend is configured.
     let reporter: MetricsReporter?
-    let loops = LoopProbe()
+    let loopProbe = LoopProbe()
     let recent: RecentStatistics
     let redisPorts = RedisPortMonitor()
     /// The titles of the advice that has already been logged.
     let loggedAdvice = Lock<Set<String>>([])
     let collector: ClusterCollector
-    let server = Lock<AdminServer?>(nil)
+    let adminServer = Lock<AdminServer?>(nil)
 
     init(_ configuration: CachePeerConfiguration, cluster: Cluster, hotKeys: HotKeys) {
         recent = RecentStatistics(configuration, hotKeys: hotKeys, redisPorts: redisPorts)
@@ -31,7 +31,7 @@ final class PeerMetrics: Sendable {
         redisPorts.sample()
     }
 
-    func cache(_ name: String) -> CacheMetrics {
+    func makeCacheMetrics(_ name: String) -> CacheMetrics {
         let labels = labels.adding("cache", name)
         reporter?.register(labels)
         return CacheMetrics(

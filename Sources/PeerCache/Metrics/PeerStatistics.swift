@@ -8,7 +8,7 @@ internal import PeerCacheQuorum
 struct PeerStatistics: Sendable {
     let labels: MetricLabels
     let routing: Routing
-    let reasons: [String]
+    let notReadyReasons: [String]
     let caches: [UntypedCache]
     let memory: StoreStatistics
     let missRatioEstimate: MissRatioEstimate
@@ -17,12 +17,12 @@ struct PeerStatistics: Sendable {
     let tier: (isUp: Bool, pendingCount: Int)?
     let regions: [RegionLink.Status]
     let everywhereAges: [(name: String, milliseconds: UInt64?)]
-    let counts: TransportCounts
-    let links: [PeerConnection]
+    let transportCounts: TransportCounts
+    let connections: [PeerConnection]
     let plainConnections: Int, healthScore: Int
     let counters: StripedCounters<PeerCounter>
     let events: StripedCounters<EventName>
-    let calls: StripedHistograms<CallKind>
+    let callDurations: StripedHistograms<CallKind>
     let loopDelays: HistogramReading
     var hitRatios: HitRatios?
     /// The process's resource usage. It is set only for the metrics page.
@@ -33,15 +33,16 @@ extension CachePeer {
     var statistics: PeerStatistics {
         let memory = engine.store.memory, transport = transport
         var stats = PeerStatistics(
-            labels: metrics.labels, routing: cluster.routing, reasons: readiness.reasons, caches: engine.caches.all, memory: memory,
+            labels: metrics.labels, routing: cluster.routing, notReadyReasons: readiness.reasons, caches: engine.caches.all, memory: memory,
             missRatioEstimate: engine.store.missRatioEstimate(memory), slots: engine.replicator.counts,
             nonVotingSlots: voters.nonVotingSlotCount, nearEntries: engine.coherence.near.usage.entries,
             loadersRunning: engine.loaders.count, journalEntries: engine.writes.journal.count,
             pendingRemovals: engine.pendingRemovals.pendingCount, tier: tier.map { ($0.isUp, $0.pendingCount) },
             regions: regions?.links.map(\.status) ?? [], everywhereAges: everywhereValues.all.map { ($0.name, $0.ageMilliseconds) },
-            counts: transport.counts, links: cluster.directory.all(), plainConnections: cluster.directory.plainCount,
-            healthScore: transport.healthScore, counters: cluster.counters, events: broadcast.counts, calls: cluster.callDurations,
-            loopDelays: metrics.loops.delays.reading(.all))
+            transportCounts: transport.counts, connections: cluster.directory.all(), plainConnections: cluster.directory.plainCount,
+            healthScore: transport.healthScore, counters: cluster.counters, events: eventBroadcast.counts,
+            callDurations: cluster.callDurations,
+            loopDelays: metrics.loopProbe.delays.reading(.all))
         stats.hitRatios = metrics.recent.hitRatios(stats)
         return stats
     }

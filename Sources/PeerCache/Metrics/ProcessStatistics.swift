@@ -12,13 +12,13 @@ internal import Darwin
 /// Creating an instance reads the current usage, which takes O(open files) time.
 struct ProcessStatistics: Sendable {
     /// The CPU time in user and system mode, in seconds.
-    let processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
-    let residentBytes: Int? = ProcessStatistics.resident
+    let cpuSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
+    let residentBytes: Int? = ProcessStatistics.currentResidentBytes
     let openFiles: Int? = FileDescriptors.countOpen()
     let openFilesMax: Int? = FileDescriptors.limit
 
     /// The process's resident memory, in bytes.
-    static var resident: Int? {
+    static var currentResidentBytes: Int? {
         #if os(Linux)
         residentPages.map { $0 * Int(sysconf(CInt(_SC_PAGESIZE))) }
         #else

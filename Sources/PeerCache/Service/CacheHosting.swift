@@ -12,7 +12,7 @@ struct CacheHosting: Plugin {
     private static func announce(_ caches: [UntypedCache], to connection: PeerConnection, isRelayed: Bool = false) {
         // Observers store no values, so they have nothing to host.
         guard connection.role == .peer else { return }
-        let known = caches.filter { $0.scheme == nil && $0.failure == nil }.map { WireCache($0, isRelayed: isRelayed) }
+        let known = caches.filter { $0.quorumSizes == nil && $0.failure == nil }.map { WireCache($0, isRelayed: isRelayed) }
         for batch in known.slices(of: WireCaches.countMax) { connection.post(Message(.announceCaches, body: WireCaches.bytes(batch))) }
     }
 
@@ -27,7 +27,7 @@ struct CacheHosting: Plugin {
         let options = CacheOptions(
             copies: cache.copies, ackedBy: cache.ackedBy, nearFor: Duration(milliseconds: cache.nearMilliseconds),
             staleFor: Duration(milliseconds: cache.staleMilliseconds))
-        guard (try? options.validate(cache: name)) != nil, options.scheme == nil else { return nil }
+        guard (try? options.validate(cache: name)) != nil, options.quorumSizes == nil else { return nil }
         let known = caches[name]
         // Register a known cache again only if it is hosted for other peers and a peer directly announces different types for it, which
         // means that a deploy is changing the types.

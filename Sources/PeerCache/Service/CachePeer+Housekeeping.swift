@@ -5,7 +5,7 @@ extension CachePeer {
     func runHousekeeping() async {
         var ticks = 0, suspended = cluster.clock.suspendedNanoseconds
         while !Task.isCancelled {
-            _ = cluster.clock.noteSuspension()
+            _ = cluster.clock.detectSuspension()
             if cluster.clock.suspendedNanoseconds != suspended {
                 let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds), duration = suspended - before
                 // The near cache's clock did not advance while the process was suspended.
@@ -25,7 +25,7 @@ extension CachePeer {
 
     /// Reports the metrics, and warns about refused loads at most once per minute.
     private func report() {
-        metrics.loops.probe(eventLoopGroup)
+        metrics.loopProbe.probe(eventLoopGroup)
         metrics.reporter?.report(statistics)
         for (index, cache) in engine.caches.all.enumerated() {
             let count = cache.counters.value(.loadsRefused), now = ClusterClock.monotonicNanoseconds

@@ -12,10 +12,11 @@ extension CachePeer {
             do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { failure = error }
         }
         // A peer without a network needs no voters, because there a primary-backup cache gives the same guarantees as a strict cache.
-        let votes = failure == nil && !cluster.lifecycle.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
+        let votes = failure == nil && !cluster.lifecycle.isAlone ? options.quorumSizes.flatMap { voters.votes(of: $0) } : nil
         let secret = hashKey.hashSecret(cache: name)
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
-            var definition = CacheDefinition(name: name, options: options, types: types, secret: secret, metrics: metrics.cache(name))
+            var definition = CacheDefinition(
+                name: name, options: options, types: types, secret: secret, metrics: metrics.makeCacheMetrics(name))
             (definition.index, definition.failure) = (index, conflict ?? failure)
             guard definition.failure == nil else { return engine.makeCache(definition) }
             (definition.loader, definition.votes) = (loader, votes)
@@ -28,7 +29,7 @@ extension CachePeer {
             return engine.makeCache(definition)
         }
         guard isNew else {
-            cache.adopt(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
+            cache.enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
             return cache
         }
         if let replaced = options.replaces { engine.links.add(name, replaces: replaced) }
@@ -38,7 +39,7 @@ extension CachePeer {
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"])
         }
         if !types.isHosted {
-            engine.updater.cachesChanged(isStrict: cache.scheme != nil)
+            engine.updater.cachesChanged(isStrict: cache.quorumSizes != nil)
             CacheHosting.announce(cache)
         } else if !isPlaced(cache) {
             // Use a task, because a cache that another peer announced is registered on an event loop, which must not block.
@@ -49,14 +50,14 @@ extension CachePeer {
 
     /// Whether this peer already holds the slots that the cache needs.
     private func isPlaced(_ cache: UntypedCache) -> Bool {
-        let others = engine.caches.all.filter { $0 !== cache && $0.scheme == nil }.map(\.options.copies)
+        let others = engine.caches.all.filter { $0 !== cache && $0.quorumSizes == nil }.map(\.options.copies)
         return others.isEmpty ? cache.options.copies == PlacementUpdater.defaultCopies : others.contains(cache.options.copies)
     }
 
     /// Validates the options, registers the cache in the store, and returns its index there.
     private func registerInStore(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
         try options.validate(cache: name)
-        if let scheme = options.scheme, !cluster.lifecycle.isAlone { try check(scheme, cache: name) }
+        if let scheme = options.quorumSizes, !cluster.lifecycle.isAlone { try check(scheme, cache: name) }
         guard options.tier != true || configuration.tier != nil else {
             throw PeerCacheError(
                 .invalidConfiguration, "cache \"\(name)\": tier is true, but the peer has no tier; set `tier` in its configuration")
@@ -69,7 +70,7 @@ extension CachePeer {
         }
         do throws(StoreError) {
             let index = try engine.store.register(name)
-            engine.store.setWatermarkIsolated(options.scheme == nil, index)
+            engine.store.setWatermarkIsolated(options.quorumSizes == nil, index)
             if types.isVersioned { engine.store.setVersioned(index) }
             if options.staleWindowTicks > 0 { engine.store.setStaleWindow(index, ticks: options.staleWindowTicks) }
             if let memoryMax = options.memoryMax { try engine.store.setQuota(index, memoryMax.bytes) }
@@ -77,7 +78,7 @@ extension CachePeer {
         } catch { throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))") }
     }
 
-    private func check(_ scheme: QuorumScheme, cache name: String) throws(PeerCacheError) {
+    private func check(_ scheme: QuorumSizes, cache name: String) throws(PeerCacheError) {
         guard configuration.minimumPeers != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
@@ -93,7 +94,7 @@ extension CachePeer {
         guard voters.votes(of: scheme) != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
-                "cache \"\(name)\": strict caches already use the maximum of \(VoterDriver.schemesMax) combinations of copies, readFrom "
+                "cache \"\(name)\": strict caches already use the maximum of \(VoterDriver.quorumSizesMax) combinations of copies, readFrom "
                     + "and ackedBy; use one of the existing combinations")
         }
     }

@@ -97,7 +97,7 @@ extension CachePeerConfiguration {
                 transport.tls = try MutualTLS(
                     CertificateFiles(certificate: certificate, key: key, roots: roots, names: names), logger: logger)
             }
-            transport.morePorts = fallbackPortCount
+            transport.fallbackPortCount = fallbackPortCount
             transport.advertisedHost = advertise?.host
             transport.advertisedPort = advertise.flatMap { $0.port == 0 ? nil : UInt16($0.port) }
             transport.discovery = source

@@ -22,7 +22,9 @@ enum MembershipLog {
         case .isolated:
             logger.warning(
                 "More than half of the peers are unresponsive; check this peer's network connectivity",
-                metadata: [LogKey.address.rawValue: "\(lost(view()?.members ?? [], nowMilliseconds: clock.reading() >> 16))"])
+                metadata: [
+                    LogKey.address.rawValue: "\(describeUnresponsive(view()?.members ?? [], nowMilliseconds: clock.reading() >> 16))"
+                ])
         case .foreignPeer(let address, let reason):
             logger.warning(
                 "Cannot connect to a peer: \(reason.advice)",
@@ -41,7 +43,7 @@ enum MembershipLog {
 
     /// Lists up to ten members that are suspected or recently died, and have not restarted. The member list keeps dead members for a day,
     /// so only deaths in the last two minutes count.
-    private static func lost(_ members: [Member], nowMilliseconds now: UInt64) -> String {
+    private static func describeUnresponsive(_ members: [Member], nowMilliseconds now: UInt64) -> String {
         let lost = members.withoutSuccessor.compactMap { member -> String? in
             switch member.status {
             case .suspect: return "\(member.record.address) suspect"

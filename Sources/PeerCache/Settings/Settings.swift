@@ -167,12 +167,12 @@ package struct Settings: Sendable {
         "\(options == nil ? "peercache.\(name)" : Self.option(name)) (\(Self.variable(name)))"
     }
 
-    package static func option(_ name: String) -> String { "--" + words(name, separator: "-").lowercased() }
+    package static func option(_ name: String) -> String { "--" + separatingWords(name, separator: "-").lowercased() }
 
     /// The environment variable that swift-configuration reads for a setting.
-    package static func variable(_ name: String) -> String { "PEERCACHE_" + words(name, separator: "_").uppercased() }
+    package static func variable(_ name: String) -> String { "PEERCACHE_" + separatingWords(name, separator: "_").uppercased() }
 
-    private static func words(_ name: String, separator: Character) -> String {
+    private static func separatingWords(_ name: String, separator: Character) -> String {
         String(name.flatMap { $0.isUppercase ? [separator, $0] : [$0] })
     }
 }

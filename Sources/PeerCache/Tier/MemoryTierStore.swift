@@ -6,7 +6,7 @@ public final class MemoryTierStore: TierStore {
     private struct Item {
         var value: [UInt8]
         /// The monotonic expiry time, or nil if the item never expires.
-        var end: Duration?
+        var expiresAt: Duration?
     }
     private let items = Lock<[[UInt8]: Item]>([:])
 
@@ -21,7 +21,7 @@ public final class MemoryTierStore: TierStore {
         let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
         return items.withLock { items in
             keys.map { key in
-                guard let item = items[key], item.end.map({ $0 > now }) ?? true else { return nil }
+                guard let item = items[key], item.expiresAt.map({ $0 > now }) ?? true else { return nil }
                 return item.value
             }
         }
@@ -33,7 +33,7 @@ public final class MemoryTierStore: TierStore {
         return items.withLock { items in
             entries.map { entry in
                 if let old = items[entry.key], TierEntry.version(of: old.value) > entry.version { return false }
-                items[entry.key] = Item(value: entry.value, end: entry.lifetime.map { now + $0 })
+                items[entry.key] = Item(value: entry.value, expiresAt: entry.lifetime.map { now + $0 })
                 return true
             }
         }

@@ -8,11 +8,11 @@ extension AdminPage {
     func peer(id: String) -> (title: String, HTML)? {
         guard let member = status.members.first(where: { $0.id == id }) else { return nil }
         var fields: [(String, HTML)] = [
-            ("State", "\(member.status == .alive ? "alive" : member.note)"), ("Address", "<code>\(member.address)</code>"),
+            ("State", "\(member.status == .alive ? "alive" : member.statusSummary)"), ("Address", "<code>\(member.address)</code>"),
             ("ID", "<code>\(member.id)</code>"),
         ]
         if !member.zone.isEmpty { fields.append(("Zone", .name(member.zone))) }
-        if let seconds = member.seconds { fields.append(("Started", "\(NumberFormat.span(seconds: seconds)) ago")) }
+        if let seconds = member.uptimeSeconds { fields.append(("Started", "\(NumberFormat.span(seconds: seconds)) ago")) }
         fields.append(("Owns", "\(NumberFormat.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
         guard let peerStatus = member.reported else {
             return (
@@ -97,9 +97,9 @@ extension AdminPage {
                 sum.readCount,
                 """
                 <tr><td><a href="/peers/\(member.id)">\(HTML.name(member.title))</a></td><td>\(NumberFormat.count(sum.readCount))/s</td>
-                <td>\(HTML.sources(sum))<span class="share">\(NumberFormat.percent(sum.near + sum.own + sum.peer, of: sum.readCount))</span></td>
+                <td>\(HTML.readSourcesBar(sum))<span class="share">\(NumberFormat.percent(sum.near + sum.own + sum.peer, of: sum.readCount))</span></td>
                 \(cache.hasLoader ? "<td>\(NumberFormat.count(sum.loads))/s</td>" : HTML.none)<td>\(NumberFormat.count(sum.evictions))/s</td>
-                <td>\(NumberFormat.duration(nanoseconds: sum.reads.quantile(0.99, .calls)))</td><td>\(NumberFormat.count(sum.entries))</td>
+                <td>\(NumberFormat.duration(nanoseconds: sum.readHistogram.quantile(0.99, .calls)))</td><td>\(NumberFormat.count(sum.entries))</td>
                 <td>\(NumberFormat.bytes(sum.bytes))</td></tr>
                 """
             )
@@ -107,7 +107,7 @@ extension AdminPage {
         let keys = status.hotKeys.filter { $0.cache == name }.prefix(20)
         let loads: HTML =
             "<dt>Loads</dt><dd>\(NumberFormat.count(cache.loads))/s, \(NumberFormat.percent(cache.loadErrors, of: cache.loads)) of them failed</dd>"
-        let readTimes = distribution("Reads that miss the near cache", cache.reads, .calls)
+        let readTimes = distribution("Reads that miss the near cache", cache.readHistogram, .calls)
         return (
             name,
             """
@@ -116,7 +116,7 @@ extension AdminPage {
             \(cache.hasLoader ? loads : .none)<dt>Writes</dt><dd>\(NumberFormat.count(cache.writes))/s</dd>
             <dt>Evictions</dt><dd>\(NumberFormat.count(cache.evictions))/s</dd>
             <dt>Size</dt><dd>\(NumberFormat.count(cache.entries)) entries, \(NumberFormat.bytes(cache.bytes)), including replicas</dd></dl></section>
-            \(cache.hasLoader ? "<div class=\"columns\">\(readTimes)\(distribution("Loader calls", cache.loaders, .loads))</div>" : readTimes)
+            \(cache.hasLoader ? "<div class=\"columns\">\(readTimes)\(distribution("Loader calls", cache.loadHistogram, .loads))</div>" : readTimes)
             <section><h2>By peer</h2><div class="scroll"><table><thead><tr><th>Peer</th><th>Reads</th><th>Served from cache</th>
             \(cache.hasLoader ? "<th>Loads</th>" : HTML.none)<th>Evictions</th><th>p99</th>
             <th>Entries</th><th>Size</th></tr></thead><tbody>\(rows.sorted { $0.0 > $1.0 }.map { $0.1 })</tbody></table></div></section>
@@ -136,7 +136,7 @@ extension AdminPage {
                 index < buckets.nanoseconds.count
                 ? "up to " + NumberFormat.duration(nanoseconds: Double(buckets.nanoseconds[index])) : "longer"
             return """
-                <tr><td class="soft">\(bound)</td><td>\(HTML.bar(Double(count) / Double(maxCount), warns: false))\
+                <tr><td class="soft">\(bound)</td><td>\(HTML.bar(Double(count) / Double(maxCount), warnsIfFull: false))\
                 <span class="share">\(count == 0 ? "0 %" : NumberFormat.percent(Double(count), of: Double(total)))</span></td></tr>
                 """
         }

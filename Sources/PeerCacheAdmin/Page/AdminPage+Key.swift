@@ -9,19 +9,19 @@ internal import Foundation
 
 /// The cache, key format and key that a user entered in the lookup form.
 struct KeyLookupForm: Sendable, Hashable {
-    enum Form: String, CaseIterable, Sendable {
+    enum Format: String, CaseIterable, Sendable {
         case text = "Text"
         case integer = "Integer"
         case uuid = "UUID"
         case hexadecimal = "Hex bytes"
     }
     var cache = ""
-    var form = Form.text
+    var format = Format.text
     var key = ""
 
     /// The bytes that `CacheKey` would produce for the key, or nil if the text is not valid in the selected format.
     var bytes: [UInt8]? {
-        switch form {
+        switch format {
         case .text: return Array(key.utf8)
         case .integer:
             let digits = key.filter { !$0.isWhitespace }
@@ -43,8 +43,8 @@ extension AdminPage {
     /// Renders the lookup form, followed by the result of the submitted lookup if there is one.
     func key(_ input: KeyLookupForm, caches names: [String], _ lookup: Result<KeyReport, KeyLookupError>?) -> HTML {
         let options = names.map { "<option\($0 == input.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
-        let forms = KeyLookupForm.Form.allCases.map {
-            "<option\($0 == input.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML
+        let forms = KeyLookupForm.Format.allCases.map {
+            "<option\($0 == input.format ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML
         }
         let result: HTML =
             switch lookup {

@@ -29,7 +29,7 @@ struct AdminPage: Sendable {
             <!doctype html>
             <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width,initial-scale=1">\(refresh)
             <title>\(level == .good ? "" : level == .moving ? "○ " : "● ")\(title)</title>
-            <link rel="icon" href="data:image/svg+xml,\(HTML.path(Self.icon(level)))">
+            <link rel="icon" href="data:image/svg+xml,\(HTML.percentEncoded(Self.icon(level)))">
             <style nonce="\(nonce)">\(HTML(trusted: AdminStyle.text))</style></head>
             <body><header><h1><a href="/">\(HTML.name(status.cluster))</a></h1><small>\(subtitle)</small>
             <nav>\(link("/", "Overview"))\(link("/key", "Find a key"))\(link("/metrics", "Metrics"))</nav></header>
@@ -47,14 +47,15 @@ struct AdminPage: Sendable {
     private var findings: HTML { "<div class=\"findings\">\(status.findings.prefix(8).map { finding in HTML.finding(finding) })</div>" }
 
     private var tiles: HTML {
-        let sum = ClusterStatus.all(caches), reports = status.reported
-        let fullest = reports.max { $0.fill < $1.fill }
+        let sum = ClusterStatus.totals(caches), reports = status.reported
+        let fullest = reports.max { $0.memoryUtilization < $1.memoryUtilization }
         let used = reports.reduce(0) { $0 + $1.storeBytes }
         let failed = sum.loadErrors > 0 ? ", \(NumberFormat.percent(sum.loadErrors, of: sum.loads)) of them failed" : ""
         let misses = sum.hasLoader ? "\(NumberFormat.count(sum.loads)) loads/s\(failed)" : "\(NumberFormat.count(sum.misses)) misses/s"
         let loadTime: HTML =
             sum.hasLoader
-            ? "<span class=\"note\">loaders: median \(NumberFormat.duration(nanoseconds: sum.loaders.quantile(0.5, .loads)))</span>" : .none
+            ? "<span class=\"note\">loaders: median \(NumberFormat.duration(nanoseconds: sum.loadHistogram.quantile(0.5, .loads)))</span>"
+            : .none
         let evictions = reports.reduce(0) { $0 + Double($1.evictions) / max(1, $1.window) }
         return """
             <div class="tiles">
@@ -62,15 +63,15 @@ struct AdminPage: Sendable {
             \(HTML.trend(status.trend(\.readTrend)))</div>
             <div class="tile"><span class="label">Hit ratio</span>
             <span class="value">\(NumberFormat.percent(sum.hits, of: sum.readCount))</span>
-            <span class="note">\(misses)</span>\(HTML.sources(sum))</div>
+            <span class="note">\(misses)</span>\(HTML.readSourcesBar(sum))</div>
             <div class="tile"><span class="label">Read latency, p99</span>
-            <span class="value">\(NumberFormat.duration(nanoseconds: sum.reads.quantile(0.99, .calls)))</span>
-            <span class="note">excluding near hits; median \(NumberFormat.duration(nanoseconds: sum.reads.quantile(0.5, .calls)))</span>
+            <span class="value">\(NumberFormat.duration(nanoseconds: sum.readHistogram.quantile(0.99, .calls)))</span>
+            <span class="note">excluding near hits; median \(NumberFormat.duration(nanoseconds: sum.readHistogram.quantile(0.5, .calls)))</span>
             \(loadTime)</div>
             <div class="tile"><span class="label">Fullest store</span>
-            <span class="value">\(fullest.map { NumberFormat.percent($0.fill, of: 1) } ?? "–")</span>
+            <span class="value">\(fullest.map { NumberFormat.percent($0.memoryUtilization, of: 1) } ?? "–")</span>
             <span class="note">\(NumberFormat.count(sum.entries)) entries, \(NumberFormat.bytes(used)) in total</span>
-            <span class="note">\(evictions > 0 ? "\(NumberFormat.count(evictions)) evictions/s" : "no evictions")</span>\(hitRatioEstimates)\(HTML.bar(fullest?.fill ?? 0))</div>
+            <span class="note">\(evictions > 0 ? "\(NumberFormat.count(evictions)) evictions/s" : "no evictions")</span>\(hitRatioEstimates)\(HTML.bar(fullest?.memoryUtilization ?? 0))</div>
             </div>
             """
     }
@@ -103,14 +104,14 @@ struct AdminPage: Sendable {
         let reads = peerStatus.map { report in NumberFormat.perSecond(report.caches.reduce(0) { $0 + $1.readCount }, report.window) } ?? ""
         return """
             <a class="peer \("\(member.level)")" href="/peers/\(member.id)" title="\(member.title), \(member.address)">
-            <span class="name">\(HTML.name(short(member.title)))</span>
-            <span class="row"><span>\(member.note)</span><span>\(reads)</span></span>
-            \(HTML.bar(peerStatus?.fill ?? 0))</a>
+            <span class="name">\(HTML.name(abbreviated(member.title)))</span>
+            <span class="row"><span>\(member.statusSummary)</span><span>\(reads)</span></span>
+            \(HTML.bar(peerStatus?.memoryUtilization ?? 0))</a>
             """
     }
 
     /// Shortens a long peer name by dropping the leading words that it shares with the most similar name, as pod and host names often do.
-    func short(_ title: String) -> String {
+    func abbreviated(_ title: String) -> String {
         guard title.count > 18 else { return title }
         let common = status.members.map(\.title).filter { $0 != title }.map { zip($0, title).prefix { $0 == $1 }.count }.max()
         guard let common, let separator = title.prefix(common).lastIndex(where: { !$0.isLetter && !$0.isNumber }) else { return title }
@@ -143,21 +144,21 @@ struct AdminPage: Sendable {
             <th class="wide">Writes</th><th>Evictions</th><th class="wide">p50</th><th>p99</th>
             \(showsLoads ? "<th class=\"wide\">Loader p99</th>" : HTML.none)<th class="wide">Entries</th><th>Size</th></tr></thead>
             <tbody>\(caches.map { row($0, showsLoads: showsLoads) })</tbody></table></div>
-            <p class="legend">Read source: \(HTML.key("near", "near cache")) \(HTML.key("own", "local store")) \
-            \(HTML.key("peer-hit", "another peer")) \(HTML.key("miss", showsLoads ? "load or miss" : "miss"))</p>
+            <p class="legend">Read source: \(HTML.legendEntry("near", "near cache")) \(HTML.legendEntry("own", "local store")) \
+            \(HTML.legendEntry("peer-hit", "another peer")) \(HTML.legendEntry("miss", showsLoads ? "load or miss" : "miss"))</p>
             """
     }
 
     private func row(_ cache: CacheTotals, showsLoads: Bool) -> HTML {
         let errorNote = cache.loadErrors > 0 ? " · \(NumberFormat.percent(cache.loadErrors, of: cache.loads)) fail" : ""
         let loads: HTML = "<td\(errorNote.isEmpty ? HTML.none : " class=\"wrong\"")>\(NumberFormat.count(cache.loads))/s\(errorNote)</td>"
-        let loadTime: HTML = "<td class=\"wide\">\(NumberFormat.duration(nanoseconds: cache.loaders.quantile(0.99, .loads)))</td>"
+        let loadTime: HTML = "<td class=\"wide\">\(NumberFormat.duration(nanoseconds: cache.loadHistogram.quantile(0.99, .loads)))</td>"
         return """
             <tr><td>\(link(to: cache))</td><td>\(NumberFormat.count(cache.readCount))/s</td>
-            <td>\(HTML.sources(cache))<span class="share">\(NumberFormat.percent(cache.hits, of: cache.readCount))</span></td>
+            <td>\(HTML.readSourcesBar(cache))<span class="share">\(NumberFormat.percent(cache.hits, of: cache.readCount))</span></td>
             \(showsLoads ? loads : .none)<td class="wide">\(NumberFormat.count(cache.writes))/s</td><td>\(NumberFormat.count(cache.evictions))/s</td>
-            <td class="wide">\(NumberFormat.duration(nanoseconds: cache.reads.quantile(0.5, .calls)))</td>
-            <td>\(NumberFormat.duration(nanoseconds: cache.reads.quantile(0.99, .calls)))</td>\(showsLoads ? loadTime : .none)
+            <td class="wide">\(NumberFormat.duration(nanoseconds: cache.readHistogram.quantile(0.5, .calls)))</td>
+            <td>\(NumberFormat.duration(nanoseconds: cache.readHistogram.quantile(0.99, .calls)))</td>\(showsLoads ? loadTime : .none)
             <td class="wide">\(NumberFormat.count(cache.entries))</td><td>\(NumberFormat.bytes(cache.bytes))</td></tr>
             """
     }
@@ -171,7 +172,9 @@ struct AdminPage: Sendable {
         return "<p class=\"idle\">Empty and unused: \(links)\(rest)</p>"
     }
 
-    private func link(to cache: CacheTotals) -> HTML { "<a href=\"/caches/\(HTML.path(cache.name))\">\(HTML.name(cache.name))</a>" }
+    private func link(to cache: CacheTotals) -> HTML {
+        "<a href=\"/caches/\(HTML.percentEncoded(cache.name))\">\(HTML.name(cache.name))</a>"
+    }
 
     private var hotKeys: HTML { Self.hotKeys(Array(status.hotKeys.prefix(10)), "Most read keys") }
 
@@ -180,7 +183,7 @@ struct AdminPage: Sendable {
         let rows = keys.map { key -> HTML in
             """
             <tr><td><code>\(HTML.name(key.key))</code></td><td class="left soft">\(HTML.name(key.cache))</td>
-            <td>\(HTML.bar(key.share / maxShare, warns: false))<span class="share">\(NumberFormat.percent(key.share, of: 1))</span></td><td>\(NumberFormat.count(key.readsPerSecond))/s</td></tr>
+            <td>\(HTML.bar(key.share / maxShare, warnsIfFull: false))<span class="share">\(NumberFormat.percent(key.share, of: 1))</span></td><td>\(NumberFormat.count(key.readsPerSecond))/s</td></tr>
             """
         }
         return """
@@ -197,7 +200,7 @@ struct AdminPage: Sendable {
 
 extension PeerStatus {
     /// The fraction of the store's memory limit that is in use, 0...1.
-    var fill: Double { storeLimit > 0 ? min(1, Double(storeBytes) / Double(storeLimit)) : 0 }
+    var memoryUtilization: Double { storeLimit > 0 ? min(1, Double(storeBytes) / Double(storeLimit)) : 0 }
 }
 
 extension ClusterStatus.Member {
@@ -208,7 +211,7 @@ extension ClusterStatus.Member {
     }
 
     /// A summary of the member's state in two or three words.
-    var note: String {
+    var statusSummary: String {
         switch status {
         case .dead: return "\(cause.map { "\($0)" } ?? "dead") \(NumberFormat.span(seconds: secondsSinceDeparture ?? 0)) ago"
         case .suspect: return "not responding"
@@ -220,6 +223,6 @@ extension ClusterStatus.Member {
         if (reported.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return "slow to respond" }
         if reported.unsettled > 0 { return "fetching \(NumberFormat.count(reported.unsettled)) slots" }
         if !reported.reasons.isEmpty { return "not ready" }
-        return zone.isEmpty ? "up \(NumberFormat.span(seconds: seconds ?? reported.seconds))" : zone
+        return zone.isEmpty ? "up \(NumberFormat.span(seconds: uptimeSeconds ?? reported.seconds))" : zone
     }
 }

@@ -2,17 +2,17 @@ extension HTML {
     /// Isolates a user-supplied name so that its text direction does not affect the surrounding text.
     static func name(_ text: String) -> HTML { "<bdi>\(text)</bdi>" }
 
-    /// Renders a bar for a fraction in 0...1. If `warns` is true, a full bar is drawn in the warning colour.
-    static func bar(_ fraction: Double, warns: Bool = true) -> HTML {
+    /// Renders a bar for a fraction in 0...1. If `warnsIfFull` is true, a full bar is drawn in the warning colour.
+    static func bar(_ fraction: Double, warnsIfFull: Bool = true) -> HTML {
         let width = width(fraction)
         return """
-            <svg class="bar" viewBox="0 0 100 1" preserveAspectRatio="none" aria-hidden="true"><rect class="\(warns && fraction > 0.995 ? "full" : "fill")" \
+            <svg class="bar" viewBox="0 0 100 1" preserveAspectRatio="none" aria-hidden="true"><rect class="\(warnsIfFull && fraction > 0.995 ? "full" : "fill")" \
             width="\(width)" height="1"/></svg>
             """
     }
 
     /// Renders a stacked bar that splits a cache's reads into near-cache hits, local hits, remote hits and misses.
-    static func sources(_ cache: CacheTotals) -> HTML {
+    static func readSourcesBar(_ cache: CacheTotals) -> HTML {
         let total = max(cache.readCount, .leastNonzeroMagnitude)
         var start = 0.0
         let parts = [("near", cache.near), ("own", cache.own), ("peer-hit", cache.peer), ("miss", cache.misses)].map {
@@ -23,7 +23,7 @@ extension HTML {
         return "<svg class=\"bar\" viewBox=\"0 0 100 1\" preserveAspectRatio=\"none\" aria-hidden=\"true\">\(parts)</svg>"
     }
 
-    static func key(_ kind: String, _ text: String) -> HTML {
+    static func legendEntry(_ kind: String, _ text: String) -> HTML {
         "<span><svg viewBox=\"0 0 1 1\" aria-hidden=\"true\"><rect class=\"\(kind)\" width=\"1\" height=\"1\"/></svg>\(text)</span>"
     }
 

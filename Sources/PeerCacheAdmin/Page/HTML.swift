@@ -43,7 +43,7 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
     }
 
     /// Percent-encodes text for use as a URL path component.
-    static func path(_ text: String) -> String {
+    static func percentEncoded(_ text: String) -> String {
         text.utf8.reduce(into: "") { path, byte in
             switch byte {
             case 0x30...0x39, 0x41...0x5A, 0x61...0x7A, 0x2D, 0x2E, 0x5F, 0x7E: path.unicodeScalars.append(Unicode.Scalar(byte))

@@ -46,11 +46,11 @@ struct AdminRequest: Sendable {
 /// An HTTP response that ``AdminRouter`` returns for ``AdminServer`` to send.
 struct AdminResponse: Sendable {
     var status: HTTPResponseStatus
-    var type: String
+    var contentType: String
     var headers: [(String, String)] = []
     var body: ByteBuffer
 
     static func text(_ status: HTTPResponseStatus, _ text: String, headers: [(String, String)] = []) -> AdminResponse {
-        AdminResponse(status: status, type: "text/plain; charset=utf-8", headers: headers, body: ByteBuffer(string: text + "\n"))
+        AdminResponse(status: status, contentType: "text/plain; charset=utf-8", headers: headers, body: ByteBuffer(string: text + "\n"))
     }
 }

@@ -19,7 +19,7 @@ struct AdminRouter: Sendable {
         }
         if request.path == "/metrics" {
             let metrics = source.metrics()
-            return AdminResponse(status: .ok, type: metrics.contentType, body: metrics.body)
+            return AdminResponse(status: .ok, contentType: metrics.contentType, body: metrics.body)
         }
         return await page(request)
     }
@@ -29,7 +29,7 @@ struct AdminRouter: Sendable {
         let isKnown = parts.isEmpty || parts == ["key"] || (parts.count == 2 && ["peers", "caches"].contains(parts[0]))
         guard isKnown else { return .text(.notFound, "Not found. The available paths are /, /key, /metrics, /healthz and /readyz.") }
         let status = await source.clusterStatus()
-        let page = AdminPage(status, now: Self.time)
+        let page = AdminPage(status, now: Self.timeOfDay)
         switch parts.first {
         case nil: return respond(page, "\(status.cluster) – PeerCache", "/", page.overview)
         case "key": return await key(request, page)
@@ -51,7 +51,7 @@ struct AdminRouter: Sendable {
         if request.method == .POST {
             let form = request.form
             input = KeyLookupForm(
-                cache: form["cache"] ?? "", form: form["form"].flatMap(KeyLookupForm.Form.init) ?? .text, key: form["key"] ?? "")
+                cache: form["cache"] ?? "", format: form["form"].flatMap(KeyLookupForm.Format.init) ?? .text, key: form["key"] ?? "")
             lookup = await explain(input)
             if source.keysAreSecret(in: input.cache) { input.key = "" }
         }
@@ -61,7 +61,7 @@ struct AdminRouter: Sendable {
     private func explain(_ input: KeyLookupForm) async -> Result<KeyReport, KeyLookupError> {
         guard source.cacheNames.contains(input.cache) else { return .failure(.unknownCache) }
         guard let bytes = input.bytes else {
-            return .failure(KeyLookupError(message: "The key is not valid for the type \"\(input.form.rawValue)\"."))
+            return .failure(KeyLookupError(message: "The key is not valid for the type \"\(input.format.rawValue)\"."))
         }
         guard bytes.count <= WireLimits.keyBytesMax else {
             return .failure(KeyLookupError(message: "The key exceeds \(WireLimits.keyBytesMax) bytes."))
@@ -78,11 +78,11 @@ struct AdminRouter: Sendable {
         let policy =
             "default-src 'none'; style-src 'nonce-\(nonce)'; img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
         return AdminResponse(
-            status: status, type: "text/html; charset=utf-8",
+            status: status, contentType: "text/html; charset=utf-8",
             headers: [("Content-Security-Policy", policy), ("Referrer-Policy", "no-referrer")], body: ByteBuffer(string: document.text))
     }
 
-    private static var time: String {
+    private static var timeOfDay: String {
         let seconds = ClusterClock.wallMilliseconds / 1000 % 86_400
         return [seconds / 3600, seconds / 60 % 60, seconds % 60].map { ($0 < 10 ? "0" : "") + "\($0)" }.joined(separator: ":")
     }

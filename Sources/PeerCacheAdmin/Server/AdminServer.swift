@@ -91,7 +91,7 @@ package final class AdminServer: Sendable {
         }
     }
 
-    /// Starts a task that responds to a request. `send` is called once, on any thread, and the caller must then call ``hasSent(to:)``.
+    /// Starts a task that responds to a request. `send` is called once, on any thread, and the caller must then call ``responseWasSent(to:)``.
     fileprivate func handleRequest(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
         state.withLock { _ = $0.responding.insert(ObjectIdentifier(channel)) }
         // The task runs off the event loops, so that it does not delay cache requests.
@@ -100,7 +100,7 @@ package final class AdminServer: Sendable {
     }
 
     /// Records that the entire response has been written to the socket.
-    fileprivate func hasSent(to channel: any Channel) { state.withLock { _ = $0.responding.remove(ObjectIdentifier(channel)) } }
+    fileprivate func responseWasSent(to channel: any Channel) { state.withLock { _ = $0.responding.remove(ObjectIdentifier(channel)) } }
 
     /// Closes the listener and all connections. Once this returns, another server can bind to the port.
     package func stop() async {
@@ -144,9 +144,9 @@ private final class AdminHandler: ChannelInboundHandler {
 
     init(server: AdminServer) { self.server = server }
 
-    func handlerAdded(context: ChannelHandlerContext) { limit(context, AdminServer.requestTimeout) }
+    func handlerAdded(context: ChannelHandlerContext) { scheduleTimeout(context, AdminServer.requestTimeout) }
 
-    private func limit(_ context: ChannelHandlerContext, _ time: TimeAmount) {
+    private func scheduleTimeout(_ context: ChannelHandlerContext, _ time: TimeAmount) {
         timeout?.cancel()
         let channel = context.channel
         timeout = context.eventLoop.scheduleTask(in: time) { channel.close(promise: nil) }
@@ -189,9 +189,9 @@ private final class AdminHandler: ChannelInboundHandler {
 
     private func write(_ response: AdminResponse, isHead: Bool, _ context: ChannelHandlerContext) {
         guard context.channel.isActive else { return }
-        limit(context, AdminServer.responseTimeout)
+        scheduleTimeout(context, AdminServer.responseTimeout)
         var headers = HTTPHeaders(response.headers)
-        headers.add(name: "Content-Type", value: response.type)
+        headers.add(name: "Content-Type", value: response.contentType)
         headers.add(name: "Content-Length", value: "\(response.body.readableBytes)")
         headers.add(name: "Cache-Control", value: "no-store")
         headers.add(name: "X-Content-Type-Options", value: "nosniff")
@@ -200,7 +200,7 @@ private final class AdminHandler: ChannelInboundHandler {
         if !isHead { context.write(wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil) }
         // Close only the output side, because a client that is still sending would otherwise lose the response. The client closes the rest.
         context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { [server, channel = context.channel] _ in
-            server.hasSent(to: channel)
+            server.responseWasSent(to: channel)
             channel.close(mode: .output, promise: nil)
         }
     }

@@ -51,7 +51,7 @@ extension ClusterStatus {
     package func advice(without silenced: Set<AdviceKind> = []) -> [Finding] {
         let caches = caches
         var found = caches.flatMap { advice(on: $0) }
-        if let ratios = hitRatios, reported.contains(where: { $0.fill > 0.9 }), ratios.double - ratios.now >= 0.05,
+        if let ratios = hitRatios, reported.contains(where: { $0.memoryUtilization > 0.9 }), ratios.double - ratios.now >= 0.05,
             caches.reduce(0, { $0 + $1.readCount }) * 60 >= Self.readsMin
         {
             let (now, double) = (NumberFormat.percent(ratios.now, of: 1), NumberFormat.percent(ratios.double, of: 1))
@@ -92,14 +92,15 @@ extension ClusterStatus {
             }
         }
         if let softMilliseconds = costs.softMilliseconds, softMilliseconds > 0, cache.loads * 60 >= Self.loadsMin,
-            let p5Nanoseconds = cache.loaders.quantile(0.05, .loads), p5Nanoseconds > softMilliseconds * 1e6
+            let p5Nanoseconds = cache.loadHistogram.quantile(0.05, .loads), p5Nanoseconds > softMilliseconds * 1e6
         {
             found.append(
                 .advice(
                     .softTimeout, "The loader of \(cache.name) is always slower than `softTimeout`",
                     "95 % of calls take longer than \(NumberFormat.duration(nanoseconds: softMilliseconds * 1e6)), so readers wait that long and still get the stale value.",
                     remedy:
-                        "Set `softTimeout` to zero, or above \(NumberFormat.duration(nanoseconds: cache.loaders.quantile(0.95, .loads)))."))
+                        "Set `softTimeout` to zero, or above \(NumberFormat.duration(nanoseconds: cache.loadHistogram.quantile(0.95, .loads)))."
+                ))
         }
         return found
     }

@@ -189,7 +189,8 @@ extension ClusterStatus {
                     remedy: "Find out why the data source is slow."))
         }
         let totalBytes = caches.reduce(0) { $0 + $1.bytes }
-        for cache in caches where cache.isRarelyRead && 2 * cache.bytes > totalBytes && reported.contains(where: { $0.fill > 0.9 }) {
+        for cache in caches
+        where cache.isRarelyRead && 2 * cache.bytes > totalBytes && reported.contains(where: { $0.memoryUtilization > 0.9 }) {
             found.append(
                 .wrong(
                     "\(cache.name) fills the memory but is rarely read",
@@ -211,7 +212,7 @@ extension ClusterStatus {
         let peers = members.filter { $0.reported?.caches.contains { names.contains($0.name) && $0.evictions ?? 0 > 0 } == true }
         return .moving(
             "Entries are being evicted from \(names.count == 1 ? names[0] : "\(names.count) caches")",
-            "The memory of \(Self.list(peers.map(\.title))) is full. \(NumberFormat.count(Self.all(caches).evictions)) entries per second are "
+            "The memory of \(Self.list(peers.map(\.title))) is full. \(NumberFormat.count(Self.totals(caches).evictions)) entries per second are "
                 + "evicted\(names.count == 1 ? "" : " from " + Self.list(names)), and no loader restores them.",
             remedy:
                 "Nothing to do if clients can recompute these values. If they are sessions, locks or counters, increase \(memorySetting)."
@@ -222,7 +223,7 @@ extension ClusterStatus {
     private func failures(of caches: [CacheTotals]) -> [Finding] {
         let causes = Dictionary(grouping: caches) { $0.failure?.text.filter { !$0.isNumber } ?? "" }
         return causes.values.sorted { ($1.count, $0[0].name) < ($0.count, $1[0].name) }.map { caches in
-            let totals = Self.all(caches), failures = caches.compactMap(\.failure), stale = failures.map(\.staleSeconds).min() ?? 0
+            let totals = Self.totals(caches), failures = caches.compactMap(\.failure), stale = failures.map(\.staleSeconds).min() ?? 0
             var detail = caches.count == 1 ? "" : Self.list(caches.map(\.name)) + ": "
             detail += "\(NumberFormat.percent(totals.loadErrors, of: totals.loads)) of the last minute's loader calls threw"
             if let text = failures.first?.text {

@@ -13,17 +13,17 @@ package struct ClusterStatus: Sendable {
         /// The number of seconds since the member left or died.
         package var secondsSinceDeparture: Int?
         /// The member's uptime in seconds, if it is known.
-        package var seconds: Int?
+        package var uptimeSeconds: Int?
         package var ownedSlots: Int
         /// The status that the member reported, or nil if it did not respond or is no longer in the cluster.
         package var reported: PeerStatus?
 
         package init(
             id: String, name: String, address: String, zone: String, status: MemberStatus, cause: DeathCause? = nil,
-            secondsSinceDeparture: Int? = nil, seconds: Int? = nil, ownedSlots: Int, reported: PeerStatus? = nil
+            secondsSinceDeparture: Int? = nil, uptimeSeconds: Int? = nil, ownedSlots: Int, reported: PeerStatus? = nil
         ) {
             (self.id, self.name, self.address, self.zone, self.status, self.cause) = (id, name, address, zone, status, cause)
-            (self.secondsSinceDeparture, self.seconds) = (secondsSinceDeparture, seconds)
+            (self.secondsSinceDeparture, self.uptimeSeconds) = (secondsSinceDeparture, uptimeSeconds)
             (self.ownedSlots, self.reported) = (ownedSlots, reported)
         }
 
@@ -84,8 +84,8 @@ struct CacheTotals: Sendable {
     var loadErrors = 0.0
     var refused = 0.0
     var writes = 0.0
-    var reads = [UInt64](repeating: 0, count: DurationBuckets.calls.labels.count)
-    var loaders = [UInt64](repeating: 0, count: DurationBuckets.loads.labels.count)
+    var readHistogram = [UInt64](repeating: 0, count: DurationBuckets.calls.labels.count)
+    var loadHistogram = [UInt64](repeating: 0, count: DurationBuckets.loads.labels.count)
     var entries = 0
     var bytes = 0
     var evictions = 0.0
@@ -116,8 +116,8 @@ struct CacheTotals: Sendable {
         loadErrors += Double(cache.loadErrors) / window
         refused += Double(cache.refused) / window
         writes += Double(cache.writes) / window
-        for (index, count) in cache.reads.enumerated() where index < reads.count { reads[index] &+= count }
-        for (index, count) in cache.loaders.enumerated() where index < loaders.count { loaders[index] &+= count }
+        for (index, count) in cache.reads.enumerated() where index < readHistogram.count { readHistogram[index] &+= count }
+        for (index, count) in cache.loaders.enumerated() where index < loadHistogram.count { loadHistogram[index] &+= count }
         entries += cache.entries
         bytes += cache.bytes
         evictions += Double(cache.evictions ?? 0) / window
@@ -155,14 +155,14 @@ extension ClusterStatus {
 
     /// The cluster's hit ratio with half, the current and double the memory. Nil if there were no reads or no peer reports estimates.
     var hitRatios: HitRatios? {
-        let totals = Self.all(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
+        let totals = Self.totals(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
         guard !reports.isEmpty else { return nil }
         return HitRatios(
             reads: totals.readCount, hits: totals.hits, lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
             gained: reports.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) })
     }
 
-    static func all(_ caches: [CacheTotals]) -> CacheTotals {
+    static func totals(_ caches: [CacheTotals]) -> CacheTotals {
         caches.reduce(into: CacheTotals(name: "", isStrict: false, copies: 0)) { sum, cache in
             sum.summedHits = (sum.summedHits ?? 0) + cache.hits
             sum.near += cache.near
@@ -173,8 +173,8 @@ extension ClusterStatus {
             sum.loadErrors += cache.loadErrors
             sum.refused += cache.refused
             sum.writes += cache.writes
-            sum.reads = zip(sum.reads, cache.reads).map { $0 &+ $1 }
-            sum.loaders = zip(sum.loaders, cache.loaders).map { $0 &+ $1 }
+            sum.readHistogram = zip(sum.readHistogram, cache.readHistogram).map { $0 &+ $1 }
+            sum.loadHistogram = zip(sum.loadHistogram, cache.loadHistogram).map { $0 &+ $1 }
             sum.entries += cache.entries
             sum.bytes += cache.bytes
             sum.evictions += cache.evictions

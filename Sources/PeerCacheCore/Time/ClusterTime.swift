@@ -28,13 +28,13 @@ package struct ClusterTime: Sendable {
         case mustRestart
     }
 
-    private var hybrid = HybridLogicalClock()
+    private var hybridClock = HybridLogicalClock()
     /// The offset `clusterTime - monotonicTime`, in milliseconds.
     package private(set) var offset: Int64
     /// The peer's start time, in monotonic milliseconds.
     private let startedAt: Int64
     /// When this peer's time last advanced towards another peer's time, in monotonic milliseconds.
-    private var followedAt: Int64
+    private var lastAdjustedAt: Int64
     /// A peer whose time disagrees with this peer's, and when the disagreement was first and last seen, in monotonic milliseconds.
     private var disagreement: (peer: PeerID, since: Int64, last: Int64)?
     /// The offset that `restart(at:)` will adopt.
@@ -46,7 +46,7 @@ package struct ClusterTime: Sendable {
     }
 
     private init(offset: Int64, startedAt: Int64, now: Int64) {
-        (self.offset, self.startedAt, followedAt) = (offset, startedAt, now)
+        (self.offset, self.startedAt, lastAdjustedAt) = (offset, startedAt, now)
     }
 
     // MARK: Readings
@@ -55,15 +55,15 @@ package struct ClusterTime: Sendable {
     private func milliseconds(at nanoseconds: Int64) -> UInt64 { UInt64(max(0, nanoseconds / 1_000_000 &+ offset)) }
 
     /// Returns the current reading of the hybrid logical clock, without advancing it.
-    package func reading(at now: Int64) -> UInt64 { hybrid.reading(wallMilliseconds: milliseconds(at: now)) }
+    package func reading(at now: Int64) -> UInt64 { hybridClock.reading(wallMilliseconds: milliseconds(at: now)) }
 
     /// Returns a new reading that is higher than `clock` and all earlier readings of this peer.
-    package mutating func mint(above clock: UInt64, at now: Int64) -> UInt64 {
-        hybrid.mint(above: clock, wallMilliseconds: milliseconds(at: now))
+    package mutating func nextReading(above clock: UInt64, at now: Int64) -> UInt64 {
+        hybridClock.nextReading(above: clock, wallMilliseconds: milliseconds(at: now))
     }
 
     /// Adds time during which the machine was suspended, because the monotonic clock does not count it.
-    package mutating func skip(milliseconds: Int64) { offset &+= milliseconds }
+    package mutating func addSuspendedTime(milliseconds: Int64) { offset &+= milliseconds }
 
     // MARK: Other peers
 
@@ -80,10 +80,10 @@ package struct ClusterTime: Sendable {
     /// - Returns: `false`, without changing anything, if the reading is too far ahead.
     package mutating func merge(_ reading: UInt64, at now: Int64) -> Bool {
         let local = milliseconds(at: now), milliseconds = now / 1_000_000
-        guard hybrid.merge(reading, wallMilliseconds: local, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
+        guard hybridClock.merge(reading, wallMilliseconds: local, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
         let ahead = Int64(clamping: HybridLogicalClock.milliseconds(of: reading)) &- Int64(clamping: local)
-        let step = min(ahead, (milliseconds &- followedAt) / 1000, Self.stepMillisecondsMax)
-        if step > 0 { (offset, followedAt) = (offset &+ step, milliseconds) }
+        let step = min(ahead, (milliseconds &- lastAdjustedAt) / 1000, Self.stepMillisecondsMax)
+        if step > 0 { (offset, lastAdjustedAt) = (offset &+ step, milliseconds) }
         return true
     }
 
@@ -98,14 +98,14 @@ package struct ClusterTime: Sendable {
     ) -> HandshakeResult {
         let local = milliseconds(at: now), remote = HybridLogicalClock.milliseconds(of: reading)
         let localWeight = weight(members: members, at: now)
-        let isAhead = Self.isApart(remote, above: local), isBehind = Self.isApart(local, above: remote &+ delay)
+        let isAhead = Self.exceedsMaxOffset(remote, above: local), isBehind = Self.exceedsMaxOffset(local, above: remote &+ delay)
         guard remote > 0, isAhead || isBehind else {
             _ = merge(reading, at: now)
             return .accepted
         }
         func wallAgrees() -> Bool {
             let wall = wall()
-            return !Self.isApart(remote, above: wall) && !Self.isApart(wall, above: remote &+ delay)
+            return !Self.exceedsMaxOffset(remote, above: wall) && !Self.exceedsMaxOffset(wall, above: remote &+ delay)
         }
         if localWeight == 0 {
             // If both peers have just started, the peer that is behind adopts the later time, because moving forwards loses no data.
@@ -146,5 +146,5 @@ package struct ClusterTime: Sendable {
         return now &- disagreement.since >= Self.disagreementMilliseconds
     }
 
-    private static func isApart(_ one: UInt64, above other: UInt64) -> Bool { one > other && one - other > offsetMillisecondsMax }
+    private static func exceedsMaxOffset(_ one: UInt64, above other: UInt64) -> Bool { one > other && one - other > offsetMillisecondsMax }
 }

@@ -25,7 +25,7 @@ package struct HybridLogicalClock: Sendable {
     }
 
     /// Returns a new reading that is higher than `clock` and than all earlier readings.
-    package mutating func mint(above clock: UInt64, wallMilliseconds: UInt64) -> UInt64 {
+    package mutating func nextReading(above clock: UInt64, wallMilliseconds: UInt64) -> UInt64 {
         last = max(last, clock)
         return tick(wallMilliseconds: wallMilliseconds)
     }

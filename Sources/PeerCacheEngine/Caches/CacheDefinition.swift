@@ -26,7 +26,7 @@ package protocol CacheSettings: Sendable {
     var ttlJitter: Double { get }
     var copies: Int { get }
     var ackedBy: Int { get }
-    var scheme: QuorumScheme? { get }
+    var quorumSizes: QuorumSizes? { get }
     var effectiveNearFor: Duration { get }
     var nearSampling: Int { get }
     var sharesObjects: Bool { get }

@@ -58,7 +58,7 @@ package final class CacheRegistry: Sendable {
             }
             let cache = make(nil)
             if let replaced = state.byName.updateValue(cache, forKey: name) {
-                cache.adopt(keysAreSecret: replaced.keysAreSecret, throwsIfUnreachable: replaced.throwsIfUnreachable)
+                cache.enableOptions(keysAreSecret: replaced.keysAreSecret, throwsIfUnreachable: replaced.throwsIfUnreachable)
             }
             if let failure = cache.failure {
                 state.firstError = state.firstError ?? failure

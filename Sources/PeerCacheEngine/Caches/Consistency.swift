@@ -17,7 +17,7 @@ package protocol Consistency: Sendable {
 /// The owner-side operations that serve local and remote callers. ``KeyOwner`` and ``StrictCache`` implement it for the two cache kinds.
 package protocol KeyHolder: Sendable {
     /// Returns whether the key's local entry may be used without consulting other peers.
-    func isLocalCopyUsable(_ hash: UInt64) -> Bool
+    func isLocalReplicaUsable(_ hash: UInt64) -> Bool
     /// Returns the local value or cached absence that the key's owner may serve instead of the loader's result.
     /// - Parameter known: The latest stamp that the reader knows for the key.
     func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback?

@@ -25,13 +25,13 @@ extension WireMiss {
 extension UntypedCache {
     /// Returns how and when the key's previous entry left the local store. This is a single lookup under the store's lock.
     func removalRecord(_ key: HashedKey) -> RemovalRecord? {
-        key.withView { store.lastRemoval(id(key.hash), $0.bytes.bytes, now: freshness(at: cluster.clock.tick())) }
+        key.withView { store.lastRemoval(id(key.hash), $0.bytes.bytes, now: freshnessCutoff(at: cluster.clock.tick())) }
     }
 
     /// Returns the reason for a miss on a key that this peer owns.
     package func missReason(_ key: HashedKey) -> WireMiss {
         if let removal = removalRecord(key) { return WireMiss(removal.cause) }
-        return lostOwners.covers(key.slot, copies: options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
+        return lostSlots.covers(key.slot, copies: options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
     }
 
     /// Records a miss by a local caller.

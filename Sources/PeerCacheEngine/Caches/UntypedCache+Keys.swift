@@ -22,8 +22,10 @@ extension UntypedCache {
     /// Lists one page under the given routing, or returns `nil` if too few members responded.
     private func page(from cursor: Int, _ routing: Routing, _ deadline: Deadline) async throws -> (keys: [[UInt8]], next: Int?)? {
         // In strict caches no single peer knows all keys of a slot.
-        let first = WireListing(next: cursor, slots: scheme == nil ? SlotSet() : SlotSet(Slot.all))
-        guard let listings = try await queryMembers(first, routing, deadline, maxUnresponsive: scheme.map { $0.copies - $0.readFrom } ?? 0)
+        let first = WireListing(next: cursor, slots: quorumSizes == nil ? SlotSet() : SlotSet(Slot.all))
+        guard
+            let listings = try await queryMembers(
+                first, routing, deadline, maxUnresponsive: quorumSizes.map { $0.copies - $0.readFrom } ?? 0)
         else { return nil }
         var page = Page(cursor)
         for listing in listings { page.add(listing, secret) }
@@ -41,7 +43,7 @@ extension UntypedCache {
         var keys: [[UInt8]] = [], unverified: [HashedKey] = []
         for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < next {
             // If only a few voters listed the key, they may all have missed its removal, so verify it with a quorum read.
-            if let sizes = scheme, tally.count <= sizes.copies - sizes.ackedBy {
+            if let sizes = quorumSizes, tally.count <= sizes.copies - sizes.ackedBy {
                 unverified.append(HashedKey(bytes: key, hash: tally.hash))
             } else {
                 keys.append(key)
@@ -109,13 +111,13 @@ extension UntypedCache {
     func listing(_ query: WireListing, placement: UInt64) -> WireListing? {
         let routing = cluster.routing
         guard routing.digest == placement else { return nil }
-        let copies = scheme?.copies ?? 1
+        let copies = quorumSizes?.copies ?? 1
         let incomplete = Slot.all.filter { slot in
             guard routing.isReplica(slot, copies: copies) else { return false }
             return votes.map { !$0.contains(slot, placement: placement) } ?? (replicator.availability(of: slot) != .owner)
         }
         let listing = store.keys(
-            of: index, from: query.next, now: freshness(at: cluster.clock.tick()),
+            of: index, from: query.next, now: freshnessCutoff(at: cluster.clock.tick()),
             isWanted: { slot in query.slots.isEmpty ? routing.isReplica(slot, copies: 1) : query.slots.contains(slot) },
             incomplete: SlotSet(incomplete))
         return cluster.routing.digest == placement ? listing : nil

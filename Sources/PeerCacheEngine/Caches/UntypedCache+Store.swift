@@ -3,14 +3,14 @@ extension UntypedCache {
     // MARK: Reading
 
     /// Returns the time to pass to the store so that it treats values in their stale window as expired.
-    func freshness(at now: Tick) -> Tick { now.later(by: staleWindow) }
+    func freshnessCutoff(at now: Tick) -> Tick { now.later(by: staleWindow) }
 
     /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` may run under the store's lock,
     /// so it must not call the store. This method is not generic, because that would make it four times slower.
     package func visitStored(
         _ key: KeyView, upTo limit: Int = .max, orExpired: Bool = false, withTags: Bool = false, _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
-        let now = orExpired ? cluster.clock.tick() : freshness(at: cluster.clock.tick())
+        let now = orExpired ? cluster.clock.tick() : freshnessCutoff(at: cluster.clock.tick())
         return store.visit(id(key.hash), key.bytes.bytes, now: now, upTo: limit, withTags: withTags, body)
     }
 
@@ -48,7 +48,7 @@ extension UntypedCache {
             bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { target in
                 let now = cluster.clock.tick()
                 result = key.withView {
-                    store.copy(id(key.hash), $0.bytes.bytes, into: target, now: orExpired ? now : freshness(at: now), withTags: true)
+                    store.copy(id(key.hash), $0.bytes.bytes, into: target, now: orExpired ? now : freshnessCutoff(at: now), withTags: true)
                 }
                 return if case .hit(let info) = result { info.tagBytes + info.valueBytes } else { 0 }
             }
@@ -78,16 +78,16 @@ extension UntypedCache {
 
     // MARK: Writing
 
-    /// Stores content under a new stamp. `mint` receives the key's latest known stamp, and can return `nil` to cancel the write.
-    package func write(_ content: ContentView, to key: KeyView, mint: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
+    /// Stores content under a new stamp. `makeStamp` receives the key's latest known stamp, and can return `nil` to cancel the write.
+    package func write(_ content: ContentView, to key: KeyView, makeStamp: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
         let id = id(key.hash), now = cluster.clock.tick()
         return switch content {
         case .value(let value, let ttl, _, let tags):
-            store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, mint: mint)
+            store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, makeStamp: makeStamp)
         case .tombstone(let version):
-            store.remove(id, key.bytes.bytes, version: version, keep: cluster.tombstoneExpiry(), now: now, mint: mint)
+            store.remove(id, key.bytes.bytes, version: version, keepUntil: cluster.tombstoneExpiry(), now: now, makeStamp: makeStamp)
         // An absence is not expected here. Only loads produce absences, and they store them with `apply`, under an existing stamp.
-        case .absence: store.remove(id, key.bytes.bytes, keep: cluster.tombstoneExpiry(), now: now, mint: mint)
+        case .absence: store.remove(id, key.bytes.bytes, keepUntil: cluster.tombstoneExpiry(), now: now, makeStamp: makeStamp)
         }
     }
 
@@ -102,7 +102,7 @@ extension UntypedCache {
         case .value(let value, let ttl, let kind, let tags):
             store.apply(id, key.bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl, kind: kind, now: now)
         case .tombstone(let version):
-            store.applyTombstone(id, key.bytes.bytes, version: version, stamp: stamp, keep: cluster.tombstoneExpiry(), now: now)
+            store.applyTombstone(id, key.bytes.bytes, version: version, stamp: stamp, keepUntil: cluster.tombstoneExpiry(), now: now)
         case .absence(let ttl): store.applyAbsence(id, key.bytes.bytes, stamp: stamp, ttl: ttl, now: now)
         }
     }
@@ -132,7 +132,7 @@ extension UntypedCache {
 
     /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older ones from now on. `nil` drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
-        key.withView { dropNear($0, below: stamp ?? cluster.mint(above: .zero)) }
+        key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
     }
 
     package func dropNear(_ key: KeyView, below stamp: Stamp) {
@@ -142,7 +142,7 @@ extension UntypedCache {
 
     /// Returns the stamp below which a write invalidates near-cache entries. In a versioned cache, a write can replace an entry that has a
     /// higher stamp, so the result also takes the eviction watermark into account, which covers the replaced entry.
-    package func nearLimit(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
+    package func nearInvalidationStamp(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
         types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
     }
 
@@ -151,7 +151,7 @@ extension UntypedCache {
     /// Registers `other` as a reader that may keep the key's value, as of `stamp`, in its near cache.
     /// - Returns: The invalidation sequence number for the response, or 0 if the value must not be near-cached.
     private func registerReader(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
-        guard usesNear, scheme != nil || replicator.isServing(hash) else { return 0 }
+        guard usesNear, quorumSizes != nil || replicator.isServing(hash) else { return 0 }
         return coherence.registerReader(hash, stamp, with: other, nearFor: options.effectiveNearFor)
     }
 
@@ -169,7 +169,7 @@ extension UntypedCache {
             registration = (info.stamp, registerReader(key.hash, info.stamp, with: reader))
         }
         return store.visit(
-            id(key.hash), key.bytes.bytes, now: orExpired ? now : freshness(at: now), upTo: limit, withTags: withTags
+            id(key.hash), key.bytes.bytes, now: orExpired ? now : freshnessCutoff(at: now), upTo: limit, withTags: withTags
         ) { info, value in
             body(info, value, registration?.stamp == info.stamp ? registration?.near ?? 0 : 0)
         }

@@ -12,7 +12,7 @@ package final class UntypedCache: Sendable {
     package let links: CacheLinks
     let tagForwarder: TagRemovalForwarder
     package let hotKeys: HotKeys
-    let lostOwners: LostSlotTracker
+    let lostSlots: LostSlotTracker
 
     package let name: String
     package let nameBytes: [UInt8]
@@ -50,10 +50,10 @@ package final class UntypedCache: Sendable {
     package let unansweredReads = Atomic(0)
     /// Whether this peer has stored a value that a loader produced, on this peer or on another one.
     let hasStoredLoadedValue = Atomic(false)
-    /// These options are enabled if any registration enables them. See ``adopt(keysAreSecret:throwsIfUnreachable:)``.
-    private let hidesKeys = Atomic(false), throwsUnanswered = Atomic(false)
-    package var keysAreSecret: Bool { hidesKeys.load(ordering: .relaxed) }
-    package var throwsIfUnreachable: Bool { throwsUnanswered.load(ordering: .relaxed) }
+    /// These options are enabled if any registration enables them. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
+    private let hasSecretKeys = Atomic(false), requiresResponse = Atomic(false)
+    package var keysAreSecret: Bool { hasSecretKeys.load(ordering: .relaxed) }
+    package var throwsIfUnreachable: Bool { requiresResponse.load(ordering: .relaxed) }
     /// `loads` coalesces the loads of keys that this peer owns. `fallbackLoads` coalesces loads whose results go only to local callers.
     package let loads: SingleFlight, fallbackLoads: SingleFlight
     /// Orders competing updates of keys that this peer owns.
@@ -65,11 +65,11 @@ package final class UntypedCache: Sendable {
     init(
         _ definition: CacheDefinition, cluster: Cluster, store: ByteStore, coherence: NearCoherence, replicator: Replicator,
         writes: WriteTracking, pendingRemovals: PendingRemovals, links: CacheLinks, tagForwarder: TagRemovalForwarder, loaders: TaskOwner,
-        loadsMax: Int, hotKeys: HotKeys, lostOwners: LostSlotTracker
+        loadsMax: Int, hotKeys: HotKeys, lostSlots: LostSlotTracker
     ) {
         (self.cluster, self.store, near, self.coherence, self.replicator) = (cluster, store, coherence.near, coherence, replicator)
         (self.writes, self.pendingRemovals, self.links, self.tagForwarder) = (writes, pendingRemovals, links, tagForwarder)
-        (self.hotKeys, self.lostOwners) = (hotKeys, lostOwners)
+        (self.hotKeys, self.lostSlots) = (hotKeys, lostSlots)
 
         let options = definition.options
         (name, nameBytes, index, self.options) = (definition.name, Array(definition.name.utf8), definition.index, options)
@@ -92,18 +92,18 @@ package final class UntypedCache: Sendable {
                 clock: cluster.clock, counters: counters)
         }
         (loads, fallbackLoads) = (makeFlight(), makeFlight())
-        adopt(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
+        enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
     }
 
     /// Enables the two options that session stores need for safety. An untyped registration can enable them on any existing cache, even a
     /// cache that another peer announced, but it cannot change other options.
-    package func adopt(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
+    package func enableOptions(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
         if keysAreSecret {
-            hidesKeys.store(true, ordering: .relaxed)
+            hasSecretKeys.store(true, ordering: .relaxed)
             loads.hideKeys()
             fallbackLoads.hideKeys()
         }
-        if throwsIfUnreachable { throwsUnanswered.store(true, ordering: .relaxed) }
+        if throwsIfUnreachable { requiresResponse.store(true, ordering: .relaxed) }
     }
 
     /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
@@ -113,7 +113,7 @@ package final class UntypedCache: Sendable {
     var hasDataSource: Bool { loader != nil || backingStore != nil }
 
     /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
-    package var scheme: QuorumScheme? { votes?.scheme }
+    package var quorumSizes: QuorumSizes? { votes?.quorumSizes }
 
     /// The strategy for reads and writes. It refers back to this cache, so it is created on each use, which does not allocate.
     package var consistency: any Consistency { if let votes { votes.strategy(for: self) } else { PrimaryBackupCache(cache: self) } }
@@ -136,7 +136,7 @@ package final class UntypedCache: Sendable {
 
     package func id(_ hash: UInt64) -> KeyID { KeyID(hash: hash, cache: index) }
 
-    package func count(_ key: HashedKey, _ source: ValueSource, _ reason: WireMiss? = nil) {
+    package func recordRead(_ key: HashedKey, _ source: ValueSource, _ reason: WireMiss? = nil) {
         hotKeys.read(key.bytes, index)
         switch source {
         case .own: counters.add(.ownHits)

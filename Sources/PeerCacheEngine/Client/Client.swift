@@ -16,7 +16,7 @@ extension UntypedCache {
             reason = reason ?? lease.miss
             found = try await load(key, under: lease)
         }
-        count(key, found?.source ?? .absent, reason)
+        recordRead(key, found?.source ?? .absent, reason)
         return found
     }
 
@@ -24,8 +24,8 @@ extension UntypedCache {
     package func readOrLease(_ key: HashedKey) async throws -> ReadOutcome {
         let outcome = try await outcome(key, callerCanLoad: true)
         switch outcome {
-        case .found(let found): count(key, found?.source ?? .absent)
-        case .lease(let lease): count(key, .loaded, lease.miss)
+        case .found(let found): recordRead(key, found?.source ?? .absent)
+        case .lease(let lease): recordRead(key, .loaded, lease.miss)
         }
         return outcome
     }
@@ -33,7 +33,7 @@ extension UntypedCache {
     /// Reads a key without loading it. The result is not near-cached, because owners do not register such readers for invalidations.
     package func readStored(_ key: HashedKey) async throws -> FoundValue? {
         let found = try await readCachedUncounted(key)
-        count(key, found?.source ?? .absent)
+        recordRead(key, found?.source ?? .absent)
         return found
     }
 
@@ -157,7 +157,7 @@ package struct KeyClient {
     package func refused(under placement: UInt64, by other: PeerID, _ routing: Routing) -> CallerOperation.Event {
         let hasSamePlacement = placement == routing.digest
         if !hasSamePlacement { cluster.synchronize(with: other) }
-        return .refused(isAgreed: hasSamePlacement)
+        return .refused(hasSamePlacement: hasSamePlacement)
     }
 }
 
@@ -185,7 +185,7 @@ extension PrimaryBackupCache {
                 if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
                     return .done(.found(found))
                 }
-                return .failed(.missedAtReplicas(isReached: cluster.isRecentlyConnected(unresponsive)))
+                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
             case .load, .wait, .fail:
                 if cluster.isObserver, cache.loader == nil, !callerCanLoad, routing.placement.isEmpty { throw client.noOwnerError }
                 cache.history.record(key.hash, .absent, .ownerLost)
@@ -242,7 +242,7 @@ extension PrimaryBackupCache {
             return .done(.lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss)))
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
         // An owner that is shutting down will soon have a successor.
-        case .rejected(.shuttingDown) where requiresResponse && !callerCanLoad: return .failed(.refused(isAgreed: true))
+        case .rejected(.shuttingDown) where requiresResponse && !callerCanLoad: return .failed(.refused(hasSamePlacement: true))
         case .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
             return .done(try await loadLocally(key, callerCanLoad: callerCanLoad))
         default: return .failed(.unanswered(try unansweredReason(response, of: owner)))
@@ -262,7 +262,7 @@ extension PrimaryBackupCache {
                 if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
                     return .done(found)
                 }
-                return .failed(.missedAtReplicas(isReached: cluster.isRecentlyConnected(unresponsive)))
+                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
             case .load, .wait, .fail:
                 if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
                 if cluster.isObserver, routing.placement.isEmpty { throw client.noOwnerError }
@@ -283,7 +283,7 @@ extension PrimaryBackupCache {
         case .noLoader: return .done(nil)  // The owner does not know the cache, so it has stored nothing.
         case .rejected(.overtaken): return .failed(.conflict)
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
-        case .rejected(.shuttingDown): return .failed(.refused(isAgreed: true))  // The owner will soon have a successor.
+        case .rejected(.shuttingDown): return .failed(.refused(hasSamePlacement: true))  // The owner will soon have a successor.
         case let response: return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }
     }
@@ -322,7 +322,7 @@ extension PrimaryBackupCache {
             if replica == routing.me {
                 // The local replica is unusable if it has been disconnected from the owner for long, because it may have missed removals.
                 let isCurrent = owner.map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
-                if cache.owner.isLocalCopyUsable(key.hash), isCurrent { found = cache.storedValue(key, orExpired: orExpired) }
+                if cache.owner.isLocalReplicaUsable(key.hash), isCurrent { found = cache.storedValue(key, orExpired: orExpired) }
             } else if case .value(let value, _, _) = await cluster.call(
                 replica, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
             {
@@ -349,7 +349,7 @@ extension PrimaryBackupCache {
     /// - Parameter written: The stamp of a journaled write to replay, which removes only older entries, or `nil` for an ordinary write.
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
-            guard case .send(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
+            guard case .send(let owner) = step else { return .failed(.refused(hasSamePlacement: true), notServingError) }
             guard owner == routing.me else {
                 if written == nil { cache.dropNear(key, below: nil) }
                 return try await write(content, to: key, olderThan: written, at: owner, routing, deadline)
@@ -433,9 +433,9 @@ extension PrimaryBackupCache {
     func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
         guard cache.replicator.lease.hasLapsed else {
-            return .failed(.refused(isAgreed: true), cache.replicator.lease.allowsWrites ? notServingError : error)
+            return .failed(.refused(hasSamePlacement: true), cache.replicator.lease.allowsWrites ? notServingError : error)
         }
-        return .failed(canLoad || !cluster.lifecycle.hasJoined ? .notAuthoritative : .refused(isAgreed: true), error)
+        return .failed(canLoad || !cluster.lifecycle.hasJoined ? .notAuthoritative : .refused(hasSamePlacement: true), error)
     }
 
     package var notServingError: EngineError {

@@ -53,10 +53,10 @@ extension PrimaryBackupCache {
     /// Reads the key at its owner, calls `decide`, and writes the result if the key's latest known stamp is unchanged.
     package func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
         // Strict caches do not support updates, so also reject them when a test uses this cache to simulate a strict one.
-        if cache.options.scheme != nil { throw cache.updateUnsupportedError }
+        if cache.options.quorumSizes != nil { throw cache.updateUnsupportedError }
         var wantsLock = false
         return try await client.run(.update, key.hash) { step, routing, deadline -> KeyClient.Attempt<Result> in
-            guard case .send(let owner) = step else { return .failed(.refused(isAgreed: true), notServingError) }
+            guard case .send(let owner) = step else { return .failed(.refused(hasSamePlacement: true), notServingError) }
             let attempt =
                 owner == routing.me
                 ? try await updateAsOwner(key, deadline, wantsUpdateLock: wantsLock, decide)

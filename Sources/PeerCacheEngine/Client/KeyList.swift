@@ -5,7 +5,7 @@ package struct KeyList: Sendable {
     package private(set) var bytes: [UInt8] = []
     private(set) var hashes: [UInt64] = []
     /// The offset in `bytes` at which each key ends.
-    private var ends: [Int] = []
+    private var endOffsets: [Int] = []
     /// A linear-probing hash table of each key's `index + 1`, where 0 is empty. Its size is a power of two, and it is at most half full.
     private var table: [Int]
     private let secret: HashSecret
@@ -14,21 +14,21 @@ package struct KeyList: Sendable {
         self.secret = secret
         bytes.reserveCapacity(count * 32)
         hashes.reserveCapacity(count)
-        ends.reserveCapacity(count)
+        endOffsets.reserveCapacity(count)
         var capacity = 16
         while capacity < 2 * count { capacity *= 2 }
         table = Array(repeating: 0, count: capacity)
     }
 
     @usableFromInline
-    package var count: Int { ends.count }
+    package var count: Int { endOffsets.count }
 
     package subscript(_ index: Int) -> Range<Int> { wireRange(index).dropFirst(WireKeys.lengthBytes) }
 
     package func key(_ index: Int) -> HashedKey { HashedKey(bytes: Array(bytes[self[index]]), hash: hashes[index]) }
 
     /// Returns the key's range in `bytes`, including its length prefix.
-    func wireRange(_ index: Int) -> Range<Int> { (index == 0 ? 0 : ends[index - 1])..<ends[index] }
+    func wireRange(_ index: Int) -> Range<Int> { (index == 0 ? 0 : endOffsets[index - 1])..<endOffsets[index] }
 
     /// Appends a key unless the list already contains it.
     /// - Returns: The index of the new or existing key.
@@ -40,7 +40,7 @@ package struct KeyList: Sendable {
         guard table[position] == 0 else { return table[position] - 1 }
         WireKeys.append(key, to: &bytes)
         hashes.append(hash)
-        ends.append(bytes.count)
+        endOffsets.append(bytes.count)
         table[position] = count
         guard 2 * count > table.count else { return count - 1 }
         table = Array(repeating: 0, count: 2 * table.count)

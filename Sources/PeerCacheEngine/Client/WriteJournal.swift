@@ -6,11 +6,11 @@ package final class WriteJournal: Sendable {
         /// The owners that are being polled. Each is polled independently, so an unresponsive one does not delay the others.
         var polling: Set<PeerID> = []  // Used only for lookups.
         /// The owner that was polled last. The next round starts after it, so that no owner is starved.
-        var last: PeerID?
+        var lastPolled: PeerID?
 
         mutating func begin(at owner: PeerID) -> Bool {
             guard polling.count < WriteJournal.maxConcurrentPolls, polling.insert(owner).inserted else { return false }
-            last = owner
+            lastPolled = owner
             return true
         }
     }
@@ -18,11 +18,11 @@ package final class WriteJournal: Sendable {
     private static let maxConcurrentPolls = 8
     private let cluster: Cluster
     private let lease: LeaseKeeper
-    private let copies: ReplicationTracker
+    private let replication: ReplicationTracker
     private let pendingRemovals: PendingRemovals
 
-    init(cluster: Cluster, lease: LeaseKeeper, copies: ReplicationTracker, pendingRemovals: PendingRemovals, bytesMax: Int) {
-        (self.cluster, self.lease, self.copies, self.pendingRemovals) = (cluster, lease, copies, pendingRemovals)
+    init(cluster: Cluster, lease: LeaseKeeper, replication: ReplicationTracker, pendingRemovals: PendingRemovals, bytesMax: Int) {
+        (self.cluster, self.lease, self.replication, self.pendingRemovals) = (cluster, lease, replication, pendingRemovals)
         state = Lock(State(journal: CallerJournal(bytesMax: min(4 << 20, bytesMax))))
     }
 
@@ -36,7 +36,7 @@ package final class WriteJournal: Sendable {
     }
 
     /// Empties the journal after the clock has moved backwards. The recorded writes need no replay, because they never reached other peers.
-    package func startOver() {
+    package func reset() {
         state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } }
     }
 
@@ -51,10 +51,10 @@ package final class WriteJournal: Sendable {
             state.journal.takeEntriesToReplay(holdsLease: holdsLease, generation: generation) { view?.member($0)?.status.isPresent == true }
         }
         for entry in replayed { pendingRemovals.enqueue(.older(OwnedKey(cache: entry.cache, bytes: entry.key), than: entry.stamp)) }
-        for owner in state.withLock({ $0.journal.owners(after: $0.last) }) {
+        for owner in state.withLock({ $0.journal.owners(after: $0.lastPolled) }) {
             guard state.withLock({ $0.begin(at: owner) }) else { continue }
             let isStarted = cluster.tasks.start { [self] in
-                let clock = owner == cluster.me ? copies.replicatedThrough : await copies.replicatedThrough(at: owner)
+                let clock = owner == cluster.me ? replication.replicatedThrough : await replication.replicatedThrough(at: owner)
                 self.state.withLock { state in
                     if let clock { state.journal.removeReplicated(through: clock, by: owner) }
                     state.polling.remove(owner)

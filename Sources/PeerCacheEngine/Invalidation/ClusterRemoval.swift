@@ -38,13 +38,13 @@ struct ClusterRemoval: Sendable {
     func run(repeating earlier: Stamp? = nil) async throws -> Stamp {
         if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).noOwnerError }
         let hasAllClocks = earlier == nil ? await readClocks() : true
-        var rounds = RemovalRounds(stamp: earlier ?? cluster.mint(above: .zero), hasAllClocks: hasAllClocks)
+        var rounds = RemovalRounds(stamp: earlier ?? cluster.makeStamp(above: .zero), hasAllClocks: hasAllClocks)
         while true {
             let attempt = makeAttempt(stamp: rounds.stamp, deadline: deadline)
             if rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement) { await applyLocally(attempt) }
             let remaining = attempt.members.filter { rounds.isWaiting(for: $0.id) }
             for member in await Self.sendToAll(remaining, { await send(attempt, $0) }) { rounds.acknowledge(by: member) }
-            switch rounds.end(placement: cluster.routing.digest, mint: { cluster.mint(above: .zero) }) {
+            switch rounds.end(placement: cluster.routing.digest, makeStamp: { cluster.makeStamp(above: .zero) }) {
             case .done: return rounds.stamp
             case .restamped: continue
             case .retry: break

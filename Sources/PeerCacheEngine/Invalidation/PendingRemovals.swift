@@ -29,15 +29,15 @@ package final class PendingRemovals: Sendable {
     private struct State {
         /// The pending items, each with the sequence number of its latest request. Only an attempt begun after that request completes it.
         var items: [Item: UInt64] = [:]
-        /// The retry queue. `next` is consumed from its end, and then refilled from `later`. Both may contain completed items.
-        var next: [Item] = [], later: [Item] = []
+        /// The retry queue. `next` is consumed from its end, and then refilled from `queued`. Both may contain completed items.
+        var next: [Item] = [], queued: [Item] = []
         /// The pending tags of each cache, each with the sequence number of its latest request.
         var tags: [CacheIndex: [HashedTag: UInt64]] = [:]
         var running = 0
         var bytes = 0
     }
     private let state = Lock(State())
-    private let count = Atomic(0), last = Atomic<UInt64>(0)
+    private let count = Atomic(0), lastSequenceNumber = Atomic<UInt64>(0)
     /// The memory limit for pending items. Above it, their caches are cleared instead.
     private let bytesMax: Int
 
@@ -79,7 +79,7 @@ package final class PendingRemovals: Sendable {
 
     func enqueue(_ item: Item, tags: [HashedTag] = []) {
         change { state in
-            let number = last.add(1, ordering: .relaxed).newValue
+            let number = lastSequenceNumber.add(1, ordering: .relaxed).newValue
             for tag in tags where state.tags[item.cache, default: [:]].updateValue(number, forKey: tag) == nil {
                 state.bytes += Self.tagCost
             }
@@ -91,7 +91,7 @@ package final class PendingRemovals: Sendable {
             cluster.counters.add(.journalOverflows, UInt64(older.count))
             guard state.bytes > bytesMax else { return }
             let caches = Set(state.items.keys.map(\.cache))  // The order does not matter.
-            (state.items, state.tags, state.next, state.later, state.bytes) = ([:], [:], [], [], 0)
+            (state.items, state.tags, state.next, state.queued, state.bytes) = ([:], [:], [], [], 0)
             for cache in caches { enter(.cache(cache), number, &state) }
         }
     }
@@ -99,14 +99,14 @@ package final class PendingRemovals: Sendable {
     private func enter(_ item: Item, _ number: UInt64, _ state: inout State) {
         // An existing item is already queued, or is requeued when its running attempt ends.
         guard state.items.updateValue(number, forKey: item) == nil else { return }
-        state.later.append(item)
+        state.queued.append(item)
         state.bytes += item.cost
     }
 
     private func drop(_ item: Item, _ state: inout State) { if state.items.removeValue(forKey: item) != nil { state.bytes -= item.cost } }
 
     /// The latest sequence number. Read it before a write, and pass it to ``discard(_:of:upTo:)`` afterwards.
-    var sequenceNumber: UInt64 { last.load(ordering: .relaxed) }
+    var sequenceNumber: UInt64 { lastSequenceNumber.load(ordering: .relaxed) }
 
     /// Drops a key's pending invalidation, because a later write has replaced the value.
     /// - Parameter lastNumber: The sequence number from before the write. An invalidation that was queued after it stays pending.
@@ -156,7 +156,7 @@ package final class PendingRemovals: Sendable {
         if isIdle { return nil }
         return state.withLock { state in
             guard state.running < Self.runningMax else { return nil }
-            if state.next.isEmpty { (state.next, state.later) = (state.later.reversed(), []) }
+            if state.next.isEmpty { (state.next, state.queued) = (state.queued.reversed(), []) }
             while let item = state.next.popLast() {
                 guard let number = state.items[item] else { continue }
                 state.running += 1
@@ -170,8 +170,8 @@ package final class PendingRemovals: Sendable {
         change { state in
             state.running -= 1
             guard let latest = state.items[item] else { return }
-            if case .tags(let cache) = item, state.tags[cache] != nil { return state.later.append(item) }
-            if isConfirmed, latest == number { drop(item, &state) } else { state.later.append(item) }
+            if case .tags(let cache) = item, state.tags[cache] != nil { return state.queued.append(item) }
+            if isConfirmed, latest == number { drop(item, &state) } else { state.queued.append(item) }
         }
     }
 

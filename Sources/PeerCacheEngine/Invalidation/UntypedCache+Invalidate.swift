@@ -15,7 +15,7 @@ extension UntypedCache {
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
             pendingRemovals.enqueue(.key(OwnedKey(key, of: self)))
-            let stamp = cluster.mint(above: .zero)
+            let stamp = cluster.makeStamp(above: .zero)
             noteInvalidation(of: key, at: stamp)
             dropNear(key, below: stamp)
         }
@@ -30,7 +30,7 @@ extension UntypedCache {
         if cluster.lifecycle.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
         // The stamp is minted after queuing, so it is above every value that a concurrent read has let into the near cache.
         pendingRemovals.enqueue(tags, in: index)
-        let clock = cluster.mint(above: .zero).clock
+        let clock = cluster.makeStamp(above: .zero).clock
         removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: clock) })
     }
 
@@ -73,7 +73,7 @@ extension UntypedCache {
         let keyFence = pendingRemovals.recent.loadFence(for: key.hash)
         return missCheckingTags { [cluster] tagFence in
             let fence = max(keyFence, tagFence)
-            return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: fence), latestKnownStamp: fence, load: load)
+            return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: fence), latestKnownStamp: fence, load: load)
         }
     }
 

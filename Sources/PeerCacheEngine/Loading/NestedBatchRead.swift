@@ -49,7 +49,7 @@ struct NestedBatchRead: Sendable {
     func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let routing = cache.cluster.routing, indices = 0..<keys.count
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
-        if remote.isEmpty || cache.scheme != nil { return try await cache.consistency.readMany(keys) }
+        if remote.isEmpty || cache.quorumSizes != nil { return try await cache.consistency.readMany(keys) }
         let remoteKeys = select(remote, of: keys)
         async let remoteResults = readRemote(remoteKeys)
         var results = [BatchResult](repeating: .unresolved, count: keys.count)
@@ -89,7 +89,7 @@ struct NestedBatchRead: Sendable {
         try Task.checkCancellation()
         if callerCanLoad { return .lease(LoadLease(grantor: .ungranted)) }
         let result = await PrivateLoads.$joining.withValue(privateLoads) {
-            await cache.loadUnstored(key, by: loader, stamp: cache.cluster.mint(above: .zero))
+            await cache.loadUnstored(key, by: loader, stamp: cache.cluster.makeStamp(above: .zero))
         }
         guard let outcome = try cache.result(of: result) else { return .found(nil) }
         privateLoads?.remember(outcome, of: key.bytes)

@@ -3,11 +3,11 @@ package import CoreMetrics
 /// The latency histograms and other metrics of one cache, apart from its counters.
 package final class CacheMetrics: Sendable {
     package enum Operation: Int, CaseIterable, Sendable { case get, getMany, set, remove }
-    package enum Single: Int, CaseIterable, Sendable { case all }
+    package enum SingleSeries: Int, CaseIterable, Sendable { case all }
 
     /// Records the durations of loader calls.
     package struct Loads: Sendable {
-        package let durations = StripedHistograms<Single>(.loads)
+        package let durations = StripedHistograms<SingleSeries>(.loads)
         package let timer: Timer?
 
         package func recordNanoseconds(_ duration: Int64) {

@@ -11,7 +11,7 @@ package final class NearCoherence: Sendable {
     private static let transitMilliseconds: UInt64 = 10_000
 
     /// The state that an owner keeps for each reading peer.
-    private final class Reader: Sendable {
+    private final class Receiver: Sendable {
         let peer: PeerID
         /// The reader's bit in a set of sharers. With more than 64 readers, some share a bit and receive each other's invalidations.
         let bit: UInt64
@@ -39,8 +39,8 @@ package final class NearCoherence: Sendable {
 
         init(bytesMax: Int) { directory = Lock(SharerDirectory(bytesMax: bytesMax)) }
     }
-    private struct Receivers {
-        var byPeer: [PeerID: Reader] = [:]
+    private struct Readers {
+        var byPeer: [PeerID: Receiver] = [:]
         var count: UInt64 = 0
     }
 
@@ -49,8 +49,8 @@ package final class NearCoherence: Sendable {
     private let table: RoutingTable
     private let clock: ClusterClock
     private let counters: StripedCounters<PeerCounter>
-    private let parts: [Shard]
-    private let receivers = Lock(Receivers())
+    private let shards: [Shard]
+    private let readers = Lock(Readers())
     /// Whether a repair has happened, so that the next tick must send all readers a full invalidation.
     private let isRepaired = Atomic(false)
     /// The sequence of invalidations received from each owner.
@@ -58,7 +58,7 @@ package final class NearCoherence: Sendable {
 
     init(near: NearStore, cluster: Cluster, bytesMax: Int) {
         (self.near, directory, table, clock, counters) = (near, cluster.directory, cluster.table, cluster.clock, cluster.counters)
-        parts = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
+        shards = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
 
     // MARK: As owner
@@ -69,20 +69,20 @@ package final class NearCoherence: Sendable {
     func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: Duration) -> UInt64 {
         let receiver = receiver(peer), now = ClusterClock.coarseMilliseconds
         let until = (now &+ Self.transitMilliseconds).addingReportingOverflow(UInt64(nearFor.millisecondsRoundedUp))
-        let displaced = part(hash).directory.withLock {
-            $0.share(hash, clock: stamp.clock, with: receiver.bit, until: until.overflow ? .max : until.partialValue, now: now)
+        let displaced = shard(hash).directory.withLock {
+            $0.recordSharers(hash, clock: stamp.clock, with: receiver.bit, until: until.overflow ? .max : until.partialValue, now: now)
         }
         if let displaced {
             counters.add(.sharersDisplaced)
             // The directory can no longer track the displaced key, so invalidate it regardless of its stamp.
-            sendInvalidation(displaced.sharers, .key(hash: displaced.hash, below: Stamp(clock: clock.mint(above: 0), origin: .max)))
+            sendInvalidation(displaced.sharers, .key(hash: displaced.hash, below: Stamp(clock: clock.nextReading(above: 0), origin: .max)))
         }
         return receiver.number.load(ordering: .relaxed)
     }
 
     /// Sends invalidations to the readers of a key whose value was replaced, or was reloaded after being dropped.
     func changed(_ hash: UInt64, _ stamp: Stamp) {
-        let sharers = part(hash).directory.withLock {
+        let sharers = shard(hash).directory.withLock {
             $0.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseMilliseconds)
         }
         if sharers != 0 { sendInvalidation(sharers, .key(hash: hash, below: stamp)) }
@@ -97,15 +97,15 @@ package final class NearCoherence: Sendable {
 
     /// Invalidates all near-cache entries that other peers have received from this peer.
     package func invalidateAll() {
-        for part in parts { part.directory.withLock { $0.removeAll() } }
+        for part in shards { part.directory.withLock { $0.removeAll() } }
         sendInvalidation(.max, .everything)
     }
 
     private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
-        for receiver in receivers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) { send(receiver, subject) }
+        for receiver in readers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) { send(receiver, subject) }
     }
 
-    private func send(_ receiver: Reader, _ subject: WireInvalidation.Subject) {
+    private func send(_ receiver: Receiver, _ subject: WireInvalidation.Subject) {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = directory.connection(to: receiver.peer)?.post { _, frames in
             frames.append(WireInvalidation(subject, number: receiver.next()))
@@ -113,18 +113,18 @@ package final class NearCoherence: Sendable {
         if isSent == true { counters.add(.invalidationsSent) } else { receiver.skip() }
     }
 
-    private func receiver(_ peer: PeerID) -> Reader {
-        receivers.withLock { receivers in
+    private func receiver(_ peer: PeerID) -> Receiver {
+        readers.withLock { receivers in
             if let receiver = receivers.byPeer[peer] { return receiver }
             receivers.count &+= 1
-            // Start the sequence numbers at the clock reading, so that they exceed any sent by an earlier `Reader` for the same peer.
-            let receiver = Reader(peer, bit: 1 << (receivers.count % 64), number: clock.reading())
+            // Start the sequence numbers at the clock reading, so that they exceed any sent by an earlier `Receiver` for the same peer.
+            let receiver = Receiver(peer, bit: 1 << (receivers.count % 64), number: clock.reading())
             receivers.byPeer[peer] = receiver
             return receiver
         }
     }
 
-    private func part(_ hash: UInt64) -> Shard { parts[Int(truncatingIfNeeded: hash >> 32) & (Self.shardCount - 1)] }
+    private func shard(_ hash: UInt64) -> Shard { shards[Int(truncatingIfNeeded: hash >> 32) & (Self.shardCount - 1)] }
 
     // MARK: As reader
 
@@ -163,7 +163,7 @@ package final class NearCoherence: Sendable {
 
     /// Handles a broken connection, on which invalidations may have been lost in either direction.
     package func closed(to peer: PeerID) {
-        if let receiver = receivers.withLock({ $0.byPeer[peer] }) { receiver.skip() }
+        if let receiver = readers.withLock({ $0.byPeer[peer] }) { receiver.skip() }
         invalidateEntries(peer)
     }
 
@@ -172,7 +172,7 @@ package final class NearCoherence: Sendable {
         if isRepaired.exchange(false, ordering: .relaxed) { invalidateAll() }
         let view = table.routing.view
         func isGone(_ peer: PeerID) -> Bool { view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil }
-        let lagging = receivers.withLock { receivers in
+        let lagging = readers.withLock { receivers in
             let lagging = receivers.byPeer.values.filter {
                 $0.hasMissedInvalidation.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil
             }

@@ -51,7 +51,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     @usableFromInline
     package struct Hit {
         @usableFromInline package let object: UnsafeRawPointer
-        fileprivate let line: NearReaders.Line?
+        fileprivate let line: NearReaders.ReaderSlot?
     }
 
     /// Returns the key's near-cache entry, or `nil` on a miss. Copy the value and call ``leave(_:)`` immediately, without suspending or
@@ -67,17 +67,17 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
             }
             let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
             if hasRemovedTag || hit.expires <= now &+ 250 && hit.expires <= ClusterClock.monotonicMilliseconds {
-                store.leave(hit.object, line: hit.line)
+                store.leave(hit.object, readerSlot: hit.readerSlot)
                 return nil
             }
             let count = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) }
             // Multiplying by the golden ratio spreads the samples. A fixed interval would always pick the same key of a repeated batch.
             if count &* 0x9E37_79B9_7F4A_7C15 <= sampleThreshold { sampler._withUnsafeGuaranteedRef { $0.record(key, clock: hit.clock) } }
-            return Hit(object: hit.object, line: hit.line)
+            return Hit(object: hit.object, line: hit.readerSlot)
         }
     }
 
     @usableFromInline
     @inline(never)
-    package func leave(_ hit: Hit) { store._withUnsafeGuaranteedRef { $0.leave(hit.object, line: hit.line) } }
+    package func leave(_ hit: Hit) { store._withUnsafeGuaranteedRef { $0.leave(hit.object, readerSlot: hit.line) } }
 }

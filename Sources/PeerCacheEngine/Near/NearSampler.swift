@@ -9,18 +9,18 @@ final class NearSampler: Sendable {
 
     struct Sample: Sendable {
         var key: [UInt8]
-        /// The hybrid clock value of the near-cache entry's stamp. `hit` is the clock value at the moment of the hit.
+        /// The hybrid clock value of the near-cache entry's stamp. `hitClock` is the clock value at the moment of the hit.
         var clock: UInt64
-        var hit: UInt64
+        var hitClock: UInt64
     }
     private let waiting = Lock<[Sample]>([])
-    private let hybrid: ClusterClock
+    private let clusterClock: ClusterClock
 
-    init(clock: ClusterClock) { hybrid = clock }
+    init(clock: ClusterClock) { clusterClock = clock }
 
     /// Records a sampled hit. This allocates, which is acceptable because few hits are sampled.
     func record(_ key: UnsafeRawBufferPointer, clock: UInt64) {
-        let sample = Sample(key: Array(key), clock: clock, hit: hybrid.reading())
+        let sample = Sample(key: Array(key), clock: clock, hitClock: clusterClock.reading())
         _ = waiting.withLockIfAvailable { if $0.count < Self.waitingMax { $0.append(sample) } }
     }
 
@@ -38,7 +38,7 @@ extension UntypedCache {
             for sample in samples {
                 guard let latestClock = await self.ownerClock(sample.key) else { continue }
                 // Count staleness first, so that a reader of the counters that sees the sample also sees whether it was stale.
-                if latestClock > sample.clock, latestClock <= sample.hit { self.counters.add(.nearStale) }
+                if latestClock > sample.clock, latestClock <= sample.hitClock { self.counters.add(.nearStale) }
                 self.counters.add(.nearSamples)
             }
         }

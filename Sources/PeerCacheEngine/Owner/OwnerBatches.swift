@@ -15,7 +15,7 @@ extension KeyOwner {
                 let isStored = cache.visitStored(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
                     info, content, near in
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
-                    if usesNear { items.note(near: near) }
+                    if usesNear { items.recordNearNumber(near: near) }
                     if cache.isRefreshDue(key.hash, info) { refreshStamp = info.stamp }
                     var metadata =
                         usesNear ? WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
@@ -45,9 +45,9 @@ extension KeyOwner {
         // Reserve a tenth of the timeout for the network.
         let deadline = request.message.timeout.map { ClusterClock.monotonicNanoseconds &+ $0 / 10 * 9 } ?? .max
         let items = Lock(storedItems)
-        guard let ticket = callers.enter(cache, for: reply) else { return cache.respond(reply, with: .refused) }
+        guard let ticket = callers.addWaiter(cache, for: reply) else { return cache.respond(reply, with: .refused) }
         let isStarted = callers.start(reply, in: callers.batchTasks) {
-            defer { callers.leave(ticket, for: reply) }
+            defer { callers.removeWaiter(ticket, for: reply) }
             do {
                 _ = try await cache.loadMany(count: missing.count, until: deadline) { position in
                     let (index, key) = missing[position]
@@ -73,7 +73,7 @@ extension KeyOwner {
             }
             items.withLock(\.self).send(reply)
         }
-        if !isStarted { callers.leave(ticket, for: reply) }
+        if !isStarted { callers.removeWaiter(ticket, for: reply) }
     }
 
     /// Serves a batch of writes. This is supported only if the writes need no acknowledgement from replicas or the tier.
@@ -81,8 +81,8 @@ extension KeyOwner {
         guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
         // The caller journals all writes under the first stamp, so a replication round must not end in the middle of the batch.
-        let bufferIndex = cache.writes.copies.beginWrite()
-        defer { cache.writes.copies.ended(bufferIndex) }
+        let bufferIndex = cache.writes.replication.beginWrite()
+        defer { cache.writes.replication.endWrite(bufferIndex) }
         var first = Stamp.zero, skipped: [UInt8] = []
         for (key, value) in WirePairs(request.message.body) {
             guard value.count <= cluster.valueBytesMax else {
@@ -134,7 +134,7 @@ private struct BatchItems: Sendable {
     ///   - near: The invalidation sequence number, or `nil` if the caller does not use its near cache.
     ///   - hasLoader: Whether this peer has a loader. If not, a miss is reported as unloaded, because the caller may have one.
     mutating func append(_ result: LoadResult, _ index: Int, near: UInt64?, hasLoader: Bool) {
-        if let near { note(near: near) }
+        if let near { recordNearNumber(near: near) }
         switch result {
         case .value(let loaded):
             let tags = withTags ? loaded.tags : .empty
@@ -146,7 +146,7 @@ private struct BatchItems: Sendable {
         }
     }
 
-    mutating func note(near number: UInt64) { near = min(near ?? .max, number) }
+    mutating func recordNearNumber(near number: UInt64) { near = min(near ?? .max, number) }
 
     func send(_ reply: Reply) { bytes.withUnsafeBytes { reply.send(borrowed: $0, nearNumber: near ?? 0) } }
 }

@@ -45,7 +45,7 @@ package struct KeyOwner: KeyHolder {
     /// Answers a caller that cannot reach the owner. A replica that may have missed a write reports a miss, and nothing is loaded.
     func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
         let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
-        guard isLocalCopyUsable(request.hash), isOwnerConnected else { return request.reply.send(.absent()) }
+        guard isLocalReplicaUsable(request.hash), isOwnerConnected else { return request.reply.send(.absent()) }
         cache.counters.add(.served)
         if !request.respondWithStoredValue(orExpired: allowsExpired) { request.respondWithMiss() }
     }
@@ -90,7 +90,7 @@ package struct KeyOwner: KeyHolder {
     /// Resolves a miss for all waiters. It tries a cached absence, the local store, the tier, and finally the loader, whose result is
     /// stored and replicated.
     package func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
-        if cache.mayServeStale || cache.loads.canGrantLease(lease.stamp), isLocalCopyUsable(key.hash), cache.isKnownAbsent(key) {
+        if cache.mayServeStale || cache.loads.canGrantLease(lease.stamp), isLocalReplicaUsable(key.hash), cache.isKnownAbsent(key) {
             return .absent
         }
         // Check the store again, because an earlier load may have finished after the reader's miss but before it joined. If the key has
@@ -102,7 +102,7 @@ package struct KeyOwner: KeyHolder {
         let tierResult = await readThrough(key, lease)
         if case .found(let found) = tierResult { return .value(found) }
         let result = await cache.loadFromSource(key, lease: lease.stamp) {
-            isLocalCopyUsable(key.hash) ? cache.storedValue(key, orExpired: true) : nil
+            isLocalReplicaUsable(key.hash) ? cache.storedValue(key, orExpired: true) : nil
         } fill: { content in
             fill(content, to: key, lease, writesBehind: !(tierResult.isMiss && content.isRemoval))
         }
@@ -114,12 +114,12 @@ package struct KeyOwner: KeyHolder {
     }
 
     /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
-    package func isLocalCopyUsable(_ hash: UInt64) -> Bool {
+    package func isLocalReplicaUsable(_ hash: UInt64) -> Bool {
         cache.replicator.access(to: hash).isReadable(isReplica: cluster.routing.isReplica(Slot(hash: hash), copies: cache.options.copies))
     }
 
     package func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback? {
-        isLocalCopyUsable(key.hash) ? cache.cachedFallback(key) : nil
+        isLocalReplicaUsable(key.hash) ? cache.cachedFallback(key) : nil
     }
 
     package func hasSlot(_ hash: UInt64) -> Bool { cache.replicator.hasReplica(Slot(hash: hash)) }
@@ -217,7 +217,7 @@ extension UntypedCache {
     ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
     package func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
         let latestStamp = max(known, knownStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
-        return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: latestStamp), latestKnownStamp: latestStamp) {
+        return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: latestStamp), latestKnownStamp: latestStamp) {
             let lease = LoadToken(stamp: $0, placement: loadKey.placement, replaced: replaced)
             return await LoadContext(depth: depth + 1).run { await self.keyHolder.findOrLoad(key, lease: lease) }
         }

@@ -21,13 +21,13 @@ extension KeyOwner {
             let isStarted = cluster.tasks.start {
                 let timeout = cluster.requestTimeout, others = stored.others
                 _ = await replicateAndWait(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
-                cache.writes.copies.ended(bufferIndex)
+                cache.writes.replication.endWrite(bufferIndex)
             }
             if isStarted != nil { return }
         }
-        cache.writes.copies.willSend(bufferIndex, key.hash, to: stored.others)
+        cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
         send(content, of: key, stamp: stored.stamp, to: stored.others)
-        cache.writes.copies.ended(bufferIndex)
+        cache.writes.replication.endWrite(bufferIndex)
     }
 
     /// Sends a write to the replicas, and waits until `count` of them have it or a newer entry. Returns `false` if too few do in time.
@@ -55,7 +55,7 @@ extension KeyOwner {
         switch response {
         // ``ReplicationTracker`` can verify a small write later. That fails for a chunked write, which its check could overtake.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
-            cache.writes.copies.sent(key.hash, to: replica)
+            cache.writes.replication.sent(key.hash, to: replica)
         default:
             let result =
                 response.status.map { WriteConfirmations.Response($0, needsEntry: !content.isRemoval && !hasExpired(content, stamp)) }
@@ -83,7 +83,7 @@ extension KeyOwner {
         }
         let content = request.message.content, result = cache.apply(content, to: request.view, stamp: stamp)
         if case .value(_, _, .fill, _) = content {} else { for observer in cache.observers { observer.replicated(request.hash) } }
-        let outdated = cache.nearLimit(request.hash, stamp)
+        let outdated = cache.nearInvalidationStamp(request.hash, stamp)
         cache.dropNear(request.view, below: outdated)
         // Even the owner can receive a newer entry, from a repair or from the previous owner.
         if result == .stored, cache.usesNear { cache.coherence.changed(request.hash, outdated) }

@@ -74,7 +74,7 @@ extension KeyOwner {
     /// Reads the backing store for an update, which never loads. A write in between is noticed because it changes the key's stamp.
     private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> VersionedValue? {
         guard cache.backingStore != nil else { return nil }
-        let lease = LoadToken(stamp: cluster.mint(above: latestStamp), placement: cluster.routing.digest)
+        let lease = LoadToken(stamp: cluster.makeStamp(above: latestStamp), placement: cluster.routing.digest)
         guard case .found(let loaded) = await readThrough(key, lease) else { return nil }
         return VersionedValue(
             found: FoundValue(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),

@@ -86,11 +86,11 @@ extension KeyOwner {
         let generation = cache.replicator.lease.generation
         // Do not track the write while it waits for a key lock or the tier, because that would stall the progress of all other writes.
         var bufferIndex: Int?
-        defer { if let bufferIndex { cache.writes.copies.ended(bufferIndex) } }
+        defer { if let bufferIndex { cache.writes.replication.endWrite(bufferIndex) } }
         let stored = await cache.updateQueue.write(
             key.bytes, updateLock: write.versionedValue?.updateLock, until: deadline?.nanoseconds ?? .max
         ) {
-            if cache.options.ackedBy < cache.options.copies { bufferIndex = cache.writes.copies.beginWrite() }
+            if cache.options.ackedBy < cache.options.copies { bufferIndex = cache.writes.replication.beginWrite() }
             return store(write, to: key)
         }
         guard case .replicate(let count, let isRequired) = stored.step else { return stored }
@@ -103,7 +103,7 @@ extension KeyOwner {
             guard isConfirmed || !isRequired else { throw unacknowledgedError }
             // Keep tracking the write, because this peer and the replicas that acknowledged it may be partitioned without knowing it yet.
             if !isConfirmed || count < stored.others.count {
-                if let bufferIndex { cache.writes.copies.willSend(bufferIndex, key.hash, to: stored.others) }
+                if let bufferIndex { cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others) }
                 if write.deadlineMilliseconds == nil { cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me) }
             }
             let lease = cache.replicator.lease
@@ -111,7 +111,7 @@ extension KeyOwner {
                 throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
             }
         }
-        if let bufferIndex = bufferIndex.take() { cache.writes.copies.ended(bufferIndex) }
+        if let bufferIndex = bufferIndex.take() { cache.writes.replication.endWrite(bufferIndex) }
         if let store = cache.backingStore {
             await withCheckedContinuation { continuation in store.whenWritten(OwnedKey(key, of: cache)) { continuation.resume() } }
         }
@@ -122,11 +122,11 @@ extension KeyOwner {
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         if cache.options.copies == 1 { return store(write, to: key) }
         // Tracking must begin before the stamp is minted.
-        let bufferIndex = cache.writes.copies.beginWrite(), stored = store(write, to: key)
+        let bufferIndex = cache.writes.replication.beginWrite(), stored = store(write, to: key)
         if case .replicate = stored.step, !stored.others.isEmpty {
             sendTracked(write.content, of: key, stored, bufferIndex)
         } else {
-            cache.writes.copies.ended(bufferIndex)
+            cache.writes.replication.endWrite(bufferIndex)
         }
         return stored
     }
@@ -154,7 +154,7 @@ extension KeyOwner {
                     isBlocked = isLockedOut || cache.writes.fence.rejects(start: write.start)
                     if isBlocked { return nil }
                     let stamp = decision.stamp(
-                        above: $0, mint: { cluster.mint(above: $0, until: write.deadlineMilliseconds) },
+                        above: $0, makeStamp: { cluster.makeStamp(above: $0, until: write.deadlineMilliseconds) },
                         isServing: { cache.replicator.acceptsWrites(key.hash) })
                     if let stamp { for observer in observers { observer.willStore(OwnedKey(key, of: cache), hash: key.hash, stamp) } }
                     return stamp

@@ -31,18 +31,18 @@ package final class PlacementGate: Sendable {
 
     init(clock: ClusterClock, caches: CacheRegistry) { (self.clock, self.caches) = (clock, caches) }
 
-    /// Check this after taking a lock. Then either the caller sees the closed gate, or ``pass(_:)`` sees the lock.
+    /// Check this after taking a lock. Then either the caller sees the closed gate, or ``whileClosed(_:)`` sees the lock.
     package var isClosed: Bool { state.withLock { $0.isClosed } }
 
     /// Whether the placement is changing, or has changed since `stamp`.
     package func hasChanged(since stamp: Stamp) -> Bool { state.withLock { $0.isClosed || $0.openedAt > stamp.clock } }
 
     /// Calls `adopt` when no key is locked at this peer, or when the task is cancelled. Only one task may call this at a time.
-    func pass(_ adopt: () -> Void) async {
+    func whileClosed(_ adopt: () -> Void) async {
         state.withLock { $0.isClosed = true }
         await waitForLocks()
         adopt()
-        let now = clock.mint(above: 0)
+        let now = clock.nextReading(above: 0)
         state.withLock { $0 = State(isClosed: false, openedAt: now) }
     }
 

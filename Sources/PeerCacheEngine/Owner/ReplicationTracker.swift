@@ -11,7 +11,7 @@ package final class ReplicationTracker: Sendable {
     /// The clock reading up to which all of this peer's writes have been replicated.
     var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }
 
-    /// Starts tracking a write that its caller may journal. Call this before minting the stamp, and pass the result to `ended`.
+    /// Starts tracking a write that its caller may journal. Call this before minting the stamp, and pass the result to `endWrite`.
     package func beginWrite() -> Int { progress.withLock { $0.beginWrite() } }
 
     /// Records the replicas that a write is about to be sent to.
@@ -20,7 +20,7 @@ package final class ReplicationTracker: Sendable {
         progress.withLock { $0.willSend(buffer, slot: Slot(hash: hash), to: replicas) }
     }
 
-    package func ended(_ buffer: Int) { progress.withLock { $0.endWrite(buffer) } }
+    package func endWrite(_ buffer: Int) { progress.withLock { $0.endWrite(buffer) } }
 
     /// Records a write that was sent to a replica but not acknowledged. The next ``tick()`` checks whether the write arrived.
     func sent(_ hash: UInt64, to replica: PeerID) {
@@ -32,7 +32,7 @@ package final class ReplicationTracker: Sendable {
     }
 
     /// Marks the in-flight writes to a replica as missed, because its connection has broken.
-    func lost(to replica: PeerID) {
+    func connectionLost(to replica: PeerID) {
         let slots = progress.withLock { $0.slots(sentTo: replica) }
         if !slots.isEmpty { replicator.missed(slots, by: replica) }
     }
@@ -46,7 +46,7 @@ package final class ReplicationTracker: Sendable {
         guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let sentInRound = progress.withLock { progress in
             // The clock is read under the lock, so every write that begins later gets a higher stamp.
-            progress.beginRound(clock: cluster.clock.mint(above: 0))
+            progress.beginRound(clock: cluster.clock.nextReading(above: 0))
             return progress.sentInRound
         }
         guard let sentInRound else { return isChecking.store(false, ordering: .releasing) }

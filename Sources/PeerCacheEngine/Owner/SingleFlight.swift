@@ -88,13 +88,13 @@ package final class SingleFlight: Sendable {
         var grants: [Stamp: GrantedLease] = [:]
         var tasks: [Stamp: UInt64] = [:]
         /// The last waiter ID. It starts from the clock so that IDs are not reused, because a lease can outlive its cache's registration.
-        var last = WaiterID(ClusterClock.monotonicNanoseconds)
+        var lastWaiterID = WaiterID(ClusterClock.monotonicNanoseconds)
         var isStopped = false
 
         mutating func enter(_ waiter: @escaping Waiter) -> WaiterID {
-            last += 1
-            waiting[last] = Waiting(waiter: waiter)
-            return last
+            lastWaiterID += 1
+            waiting[lastWaiterID] = Waiting(waiter: waiter)
+            return lastWaiterID
         }
     }
     private let state: Lock<State>
@@ -188,18 +188,18 @@ package final class SingleFlight: Sendable {
     }
 
     /// Removes a waiter, which receives a `CancellationError` unless it already has a result.
-    /// - Parameter isHolder: Whether to also release the lease if the waiter has been granted it.
-    func abandon(_ id: WaiterID, isHolder: Bool = true) { leave(id, with: .failed(CancellationError()), isHolder: isHolder) }
+    /// - Parameter releasesLease: Whether to also release the lease if the waiter has been granted it.
+    func abandon(_ id: WaiterID, releasesLease: Bool = true) { leave(id, with: .failed(CancellationError()), releasesLease: releasesLease) }
 
-    private func leave(_ id: WaiterID, with result: LoadResult, isHolder: Bool) {
+    private func leave(_ id: WaiterID, with result: LoadResult, releasesLease: Bool) {
         let now = clock.nowForLoads()
         var effects: [LoadCoalescer.Effect] = []
         let waiting = state.withLock { state in
             let waiting = state.waiting.removeValue(forKey: id)
-            if waiting != nil || isHolder { state.coalescer.handle(.abandoned(waiter: id), now: now, into: &effects) }
+            if waiting != nil || releasesLease { state.coalescer.handle(.abandoned(waiter: id), now: now, into: &effects) }
             return waiting
         }
-        if let waiting { answer([waiting], result) }
+        if let waiting { notify([waiting], result) }
         perform(effects)
     }
 
@@ -208,7 +208,7 @@ package final class SingleFlight: Sendable {
     package func setSoftTimeout(_ id: WaiterID, to softTimeout: Duration, else fallback: @escaping @Sendable () -> LoadResult?) {
         let timeOut = { @Sendable [self] in
             guard state.withLock({ $0.waiting[id] != nil }), let result = fallback() else { return }
-            leave(id, with: result, isHolder: false)
+            leave(id, with: result, releasesLease: false)
         }
         // If too many tasks are running to start a timer, time out immediately.
         guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: softTimeout)) != nil { timeOut() } }) else {
@@ -279,7 +279,7 @@ package final class SingleFlight: Sendable {
             return (state.waiting.sorted { $0.key < $1.key }.map(\.value), state.grants)
         }
         for granted in granted.values { granted.load.resume(returning: nil) }
-        answer(waiting, .failed(Self.stopped))
+        notify(waiting, .failed(Self.stopped))
     }
 
     /// Whether the peer has stopped running loaders.
@@ -372,10 +372,10 @@ package final class SingleFlight: Sendable {
     }
 
     private func resume(_ waiters: [WaiterID], _ result: LoadResult) {
-        answer(state.withLock { state in waiters.compactMap { state.waiting.removeValue(forKey: $0) } }, result)
+        notify(state.withLock { state in waiters.compactMap { state.waiting.removeValue(forKey: $0) } }, result)
     }
 
-    private func answer(_ waiting: [Waiting], _ result: LoadResult) {
+    private func notify(_ waiting: [Waiting], _ result: LoadResult) {
         for waiting in waiting {
             if let timer = waiting.timer { timers.cancel(timer) }
             waiting.waiter(result)

@@ -9,7 +9,7 @@ final class WriteFence: Sendable {
     private let fence = Atomic<UInt64>(0)
 
     /// Resets the fence, because the clock has moved backwards.
-    func startOver() {
+    func reset() {
         lastUnanswered.store(0, ordering: .relaxed)
         fence.store(0, ordering: .relaxed)
     }
@@ -20,7 +20,7 @@ final class WriteFence: Sendable {
     ///
     /// - Parameter send: Receives the times that the request has to carry.
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
-        let startStamp = clock.mint(above: 0)
+        let startStamp = clock.nextReading(above: 0)
         let response = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
         // Ignore a start time that is now in the future, which happens if the clock moved backwards during the attempt.
         if case .unanswered(let failure) = response, failure == .closed || failure == .timedOut, startStamp <= clock.reading() {

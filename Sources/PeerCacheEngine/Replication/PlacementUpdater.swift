@@ -13,15 +13,15 @@ package final class PlacementUpdater: Sendable {
     private let coherence: NearCoherence
     private let writes: WriteTracking
     private let pendingRemovals: PendingRemovals
-    private let lostOwners: LostSlotTracker
+    private let lostSlots: LostSlotTracker
     private let plugins: Plugins
 
     init(
         cluster: Cluster, caches: CacheRegistry, replicator: Replicator, coherence: NearCoherence, writes: WriteTracking,
-        pendingRemovals: PendingRemovals, lostOwners: LostSlotTracker, plugins: Plugins
+        pendingRemovals: PendingRemovals, lostSlots: LostSlotTracker, plugins: Plugins
     ) {
         (self.cluster, self.caches, self.replicator, self.coherence) = (cluster, caches, replicator, coherence)
-        (self.writes, self.pendingRemovals, self.lostOwners, self.plugins) = (writes, pendingRemovals, lostOwners, plugins)
+        (self.writes, self.pendingRemovals, self.lostSlots, self.plugins) = (writes, pendingRemovals, lostSlots, plugins)
     }
 
     private func placement(of view: MembershipView) -> Placement? {
@@ -39,7 +39,7 @@ package final class PlacementUpdater: Sendable {
             cluster.directory.updateMembers(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
             let hasChanged = before.view?.digest != view.digest
             guard let placement = hasChanged ? placement(of: view) : before.placement else { return false }
-            if hasChanged { lostOwners.update(view, after: before, now: cluster.milliseconds) }
+            if hasChanged { lostSlots.update(view, after: before, now: cluster.milliseconds) }
             publish(Routing(placement: placement, me: cluster.me, view: view), isNew: hasChanged)
             replicator.lease.update { $0.update(view, now: $1) }
             return hasChanged
@@ -74,9 +74,9 @@ package final class PlacementUpdater: Sendable {
 
     private func input(_ routing: Routing) -> ReplicaMachine.Input {
         let caches = caches.all
-        var copies = Set(caches.filter { $0.scheme == nil }.map(\.options.copies))
+        var copies = Set(caches.filter { $0.quorumSizes == nil }.map(\.options.copies))
         if copies.isEmpty { copies = [Self.defaultCopies] }
-        let voters = caches.compactMap { $0.scheme?.copies }.max() ?? 0
+        let voters = caches.compactMap { $0.quorumSizes?.copies }.max() ?? 0
         return .placement(routing.placement, present: routing.reachableMembers, copies: copies.sorted(), voters: voters)
     }
 
@@ -101,9 +101,9 @@ package final class PlacementUpdater: Sendable {
         replicator.store.resetClearWatermarks()
         coherence.near.reset()
         plugins.send(.clockMovedBack)
-        writes.copies.reset()
-        writes.fence.startOver()
-        writes.journal.startOver()
+        writes.replication.reset()
+        writes.fence.reset()
+        writes.journal.reset()
         pendingRemovals.startOver()
         coherence.invalidateAll()
     }
@@ -118,7 +118,7 @@ package final class PlacementUpdater: Sendable {
             // A large placement is expensive to build, and a rolling deploy changes the list constantly. Pause to use at most a tenth of a
             // core, but for no more than 100 ms, because requests for moved keys wait until the peers agree.
             var elapsed: Int64 = 0
-            await writes.gate.pass {
+            await writes.gate.whileClosed {
                 let startedAt = ClusterClock.monotonicNanoseconds
                 if update(view: view) { elapsed = ClusterClock.monotonicNanoseconds - startedAt }
             }

@@ -33,7 +33,7 @@ extension Replicator {
     package var slotExchange: SlotExchange {
         let caches = caches.all.map {
             SlotExchange.Cache(
-                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, scheme: $0.scheme, isReloadable: $0.isReloadable,
+                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, quorumSizes: $0.quorumSizes, isReloadable: $0.isReloadable,
                 secret: $0.secret)
         }
         let routing = cluster.routing

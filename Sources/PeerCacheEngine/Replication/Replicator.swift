@@ -4,7 +4,7 @@ package final class Replicator: Sendable {
     package struct State: Sendable {
         package var machine: ReplicaMachine
         /// The slots that the store has to keep for strict caches. The `VoterDriver` maintains this, and the order does not matter.
-        package var voterSlots: [QuorumScheme: SlotSet] = [:]
+        package var voterSlots: [QuorumSizes: SlotSet] = [:]
     }
 
     /// Inputs from event loops, which must not wait for the machine's lock.
@@ -170,12 +170,12 @@ package final class Replicator: Sendable {
 
     private func apply(_ effects: [ReplicaMachine.Effect], _ state: State) {
         if effects.isEmpty { return }
-        let caches = caches.all.filter { $0.scheme == nil }.map { (index: $0.index, copies: $0.options.copies) }
+        let caches = caches.all.filter { $0.quorumSizes == nil }.map { (index: $0.index, copies: $0.options.copies) }
         for effect in effects {
             switch effect {
             case .store(let slot, .discard):
                 replicaFlags[slot] = 0
-                discard(slot, state) { $0.scheme == nil }
+                discard(slot, state) { $0.quorumSizes == nil }
             case .store(let slot, let change):
                 replicaFlags[slot] = 1
                 store.apply(change, to: slot, caches: caches)

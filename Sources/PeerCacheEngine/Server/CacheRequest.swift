@@ -18,11 +18,11 @@ package struct CacheRequest {
     /// Responds with the stored value. Returns `false` without responding if there is none, or if `isStillValid` fails when the value is read.
     /// - Parameters:
     ///   - usesNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
-    ///   - isSmall: Whether to treat a value that would be sent in chunks as missing.
+    ///   - onlyIfSmall: Whether to treat a value that would be sent in chunks as missing.
     ///   - refreshes: Whether to refresh the value if it is due.
     ///   - missStatus: The status to send if a large value disappears, or `isStillValid` fails, before the value is copied.
     package func respondWithStoredValue(
-        usesNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
+        usesNear: Bool = false, orExpired: Bool = false, onlyIfSmall: Bool = false, refreshes: Bool = false,
         else missStatus: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) -> Bool {
         var isAnswered = false, largeBytes = 0, refreshStamp: Stamp?
@@ -40,7 +40,7 @@ package struct CacheRequest {
         }
         if let refreshStamp { cache.refresh(key, above: refreshStamp) }
         guard largeBytes > 0 else { return isAnswered }
-        if isSmall { return false }
+        if onlyIfSmall { return false }
         cache.respondWithLargeValue(
             key, byteCount: largeBytes, reply, usesNear: usesNear, orExpired: orExpired, withTags: withTags, else: missStatus,
             if: isStillValid)
@@ -85,7 +85,7 @@ extension UntypedCache {
     ) {
         reply.connection.reserve(for: byteCount, request: reply.id, isRetainedByQueue: false) { [self] in
             let respond: @Sendable () -> Void = { [self] in
-                defer { reply.connection.releaseReservation(room: byteCount) }
+                defer { reply.connection.releaseReservation(bytes: byteCount) }
                 guard let found = storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
                     // `noLoader` tells the caller that the key is certainly absent, so send it only if this peer still serves the slot.
                     if missStatus == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }

@@ -35,7 +35,7 @@ package final class RemoteCallers: Sendable {
         var loads: [UInt64: [UInt64: Load]] = [:]
         var lastTicket: UInt64 = 0
 
-        mutating func enter(_ load: Load, _ request: UInt64) -> UInt64? {
+        mutating func addWaiter(_ load: Load, _ request: UInt64) -> UInt64? {
             guard waiterCount < RemoteCallers.waitersPerPeerMax else { return nil }
             waiterCount += 1
             lastTicket += 1
@@ -43,7 +43,7 @@ package final class RemoteCallers: Sendable {
             return lastTicket
         }
 
-        mutating func leave(_ request: UInt64, _ ticket: UInt64) {
+        mutating func removeWaiter(_ request: UInt64, _ ticket: UInt64) {
             waiterCount -= 1
             loads[request]?[ticket] = nil
             if loads[request]?.isEmpty == true { loads[request] = nil }
@@ -116,11 +116,11 @@ package final class RemoteCallers: Sendable {
         _ completion: @escaping SingleFlight.Waiter
     ) {
         let connection = ObjectIdentifier(reply.connection), request = reply.id
-        guard let ticket = enter(cache, for: reply) else { return completion(.refused) }
+        guard let ticket = addWaiter(cache, for: reply) else { return completion(.refused) }
         let waiter = cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad) { result in
             let isRegistered = self.callers.withLock { callers in
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
-                callers[connection]?.leave(request, ticket)
+                callers[connection]?.removeWaiter(request, ticket)
                 if isRegistered, case .lease(let lease) = result {
                     callers[connection]?.leases[LeaseID(cache: cache.index, number: lease.number)] = Lease(cache: cache, request: request)
                 }
@@ -136,13 +136,13 @@ package final class RemoteCallers: Sendable {
             return true
         }
         // The request was completed or cancelled before the waiter's ID could be recorded.
-        if !isRegistered { cache.loads.abandon(waiter, isHolder: false) }
+        if !isRegistered { cache.loads.abandon(waiter, releasesLease: false) }
     }
 
     /// Registers a request whose loads will run in a task, and returns its ticket, or `nil` if too many keys are waiting. Call this on the
     /// connection's event loop, because the request may be cancelled before its first load begins.
-    package func enter(_ cache: UntypedCache, for reply: Reply) -> UInt64? {
-        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.enter(Load(cache: cache, waiter: 0), reply.id) ?? nil }
+    package func addWaiter(_ cache: UntypedCache, for reply: Reply) -> UInt64? {
+        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.addWaiter(Load(cache: cache, waiter: 0), reply.id) ?? nil }
     }
 
     /// Returns whether the caller has neither cancelled the request nor disconnected.
@@ -150,8 +150,8 @@ package final class RemoteCallers: Sendable {
         callers.withLock { $0[ObjectIdentifier(reply.connection)]?.loads[reply.id]?[ticket] != nil }
     }
 
-    package func leave(_ ticket: UInt64, for reply: Reply) {
-        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.leave(reply.id, ticket) }
+    package func removeWaiter(_ ticket: UInt64, for reply: Reply) {
+        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.removeWaiter(reply.id, ticket) }
     }
 
     private func abandon(_ loads: [UInt64: Load]?) {

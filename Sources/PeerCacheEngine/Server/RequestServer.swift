@@ -7,7 +7,7 @@ struct RequestServer: MessageHandler {
     let caches: CacheRegistry
     let callers: RemoteCallers
     let replicator: Replicator
-    let copies: ReplicationTracker
+    let replication: ReplicationTracker
     let coherence: NearCoherence
     let removals: RemovalServer
     let plugins: Plugins
@@ -27,7 +27,7 @@ struct RequestServer: MessageHandler {
         case .removeTags(let scope): removals.removeTags(message, scope)
         case .removeLegacyTags(let tags, let stamp, let scope): removals.removeLegacyTags(tags.tags, message, upTo: stamp, scope)
         case .slotReport, .pull, .compare: replicator.serve(message, callers)
-        case .readClock: reply.send(.clock(copiedThrough: copies.replicatedThrough))
+        case .readClock: reply.send(.clock(replicatedThrough: replication.replicatedThrough))
         case .renewLease:
             let routing = cluster.routing, isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
             reply.send(isGranted ? .ok : .notOwner(placement: routing.digest))
@@ -49,7 +49,7 @@ struct RequestServer: MessageHandler {
         case .getFromReplica(let allowsExpired): owner.serveAsReplica(request, allowsExpired: allowsExpired)
         case .fetch(let allowsExpired, let onlyIfSmall):
             request.cache.counters.add(.served)
-            if !request.respondWithStoredValue(orExpired: allowsExpired, isSmall: onlyIfSmall) { request.respondWithMiss() }
+            if !request.respondWithStoredValue(orExpired: allowsExpired, onlyIfSmall: onlyIfSmall) { request.respondWithMiss() }
         case .write(let start, let fence, let usesNear): owner.serveWrite(request, start: start, fence: fence, usesNear: usesNear)
         case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
             owner.serveWriteMany(request, start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
@@ -78,6 +78,6 @@ struct RequestServer: MessageHandler {
         callers.closed(connection)
         guard !connection.closedGracefully else { return }
         coherence.closed(to: connection.peer)
-        copies.lost(to: connection.peer)
+        replication.connectionLost(to: connection.peer)
     }
 }

@@ -40,11 +40,11 @@ package struct RemovalRounds: Sendable {
     package mutating func acknowledge(by member: PeerID) { acknowledged.insert(member) }
 
     /// Ends a round, after every request has been answered or has failed.
-    package mutating func end(placement digest: UInt64, mint: () -> Stamp) -> Step {
+    package mutating func end(placement digest: UInt64, makeStamp: () -> Stamp) -> Step {
         guard placement == digest, !members.contains(where: isWaiting) else { return .retry }
         if hasAllClocks { return .done }
         // A member that did not report its clock may have newer writes. Its acknowledgement advanced our clock, so a new stamp covers them.
-        (stamp, hasAllClocks, placement) = (mint(), true, nil)
+        (stamp, hasAllClocks, placement) = (makeStamp(), true, nil)
         return .restamped
     }
 }

@@ -39,9 +39,9 @@ package struct SharerDirectory: Sendable {
     /// - Parameters:
     ///   - clock: The clock reading of the value's stamp.
     ///   - until: The time at which the near-cache entries expire. Like `now`, it is in milliseconds.
-    package mutating func share(_ hash: UInt64, clock: UInt64, with sharers: UInt64, until: UInt64, now: UInt64) -> EvictedEntry? {
+    package mutating func recordSharers(_ hash: UInt64, clock: UInt64, with sharers: UInt64, until: UInt64, now: UInt64) -> EvictedEntry? {
         if entries.isEmpty { entries = Array(repeating: Entry(), count: capacity) }
-        let first = first(of: hash)
+        let first = setStart(of: hash)
         var victim = first
         for index in first..<first + Self.ways {
             if entries[index].sharers != 0, entries[index].hash == hash {
@@ -60,7 +60,7 @@ package struct SharerDirectory: Sendable {
     /// Returns the sharers to notify of a change, in constant time. The entry is kept if a sharer already has the new value.
     package mutating func sharersToInvalidate(_ hash: UInt64, clock: UInt64, now: UInt64) -> UInt64 {
         guard !entries.isEmpty else { return 0 }
-        let first = first(of: hash)
+        let first = setStart(of: hash)
         for index in first..<first + Self.ways where entries[index].sharers != 0 && entries[index].hash == hash {
             let sharers = isFree(index, now) ? 0 : entries[index].sharers
             if entries[index].clock < clock { entries[index].sharers = 0 }
@@ -74,5 +74,5 @@ package struct SharerDirectory: Sendable {
 
     private func isFree(_ index: Int, _ now: UInt64) -> Bool { entries[index].sharers == 0 || entries[index].expiresAt <= now }
 
-    private func first(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash & UInt64(setCount - 1)) * Self.ways }
+    private func setStart(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash & UInt64(setCount - 1)) * Self.ways }
 }

@@ -40,8 +40,8 @@ package struct EverywhereMachine: Sendable {
         case newer
         /// This instance is behind. Compare with the sender, then evaluate the request again.
         case behind
-        /// Both instances have the same stamp. `agrees` is true if they also see the same members and this instance's value is complete.
-        case same(agrees: Bool)
+        /// Both instances have the same stamp. `isAcknowledged` is true if they also see the same members and this instance's value is complete.
+        case same(isAcknowledged: Bool)
         /// The sender is not a known member yet. Only known members get a value, because ``isEverywhere(_:)`` relies on that.
         case unknownMember
     }
@@ -51,7 +51,7 @@ package struct EverywhereMachine: Sendable {
         /// The instance has the value with this stamp, and sees the same members.
         case has(Stamp)
         /// The instance has the same value, but sees different members.
-        case disagrees
+        case membersDiffer
         /// The instance has no value, or it returned a newer value that this instance has already accepted.
         case noNewerValue
         /// The instance has not registered a value with this name, so it has no readers.
@@ -68,7 +68,7 @@ package struct EverywhereMachine: Sendable {
         /// The load timed out, or its result is no longer needed.
         case obsolete
         case failed
-        /// Call ``take(_:isComplete:)`` with the value.
+        /// Call ``accept(_:isComplete:)`` with the value.
         case shared
         /// Show the value to this instance's readers only.
         case local
@@ -127,21 +127,21 @@ package struct EverywhereMachine: Sendable {
     /// The stamp of the value that readers see. It differs from ``latestStamp`` only while versions with different fields run together.
     package private(set) var visibleStamp = Stamp.zero
     /// The highest `latestStamp` so far for which readers have seen a complete value that is at least as new.
-    private var complete = Stamp.zero
+    private var completeStamp = Stamp.zero
     private var members: Members?
     /// The electable members in hash order. `ranked` omits the excluded ones.
-    private var byHash: [PeerID] = [], ranked: [PeerID] = []
+    private var electableByHash: [PeerID] = [], ranked: [PeerID] = []
     private var others: [PeerID: MemberState] = [:]  // Always accessed in the order of `members`.
-    private var searchEnds: Int64?
+    private var searchDeadline: Int64?
     /// The numbers of the last load that started and the last one that succeeded. `lastLoadedStamp` is the stamp of the successful one.
     private var lastStartedLoad: UInt64 = 0, lastSuccessfulLoad: UInt64 = 0
     private var lastLoadedStamp = Stamp.zero
     /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
     /// After a failure, only reloads start a load before this time.
-    private var loadAt = Int64.min
+    private var loadRetryAt = Int64.min
     /// The number of the load that reloads are waiting for, and the count of waiting reloads.
-    private var awaitedLoad: UInt64 = 0, reloads = 0
+    private var awaitedLoad: UInt64 = 0, waitingReloads = 0
 
     /// - Parameter refreshMilliseconds: The age at which the value is refreshed.
     package init(name: String, refreshMilliseconds: UInt64) {
@@ -162,8 +162,8 @@ package struct EverywhereMachine: Sendable {
             updated[id]?.readmit()
         }
         (others, self.members) = (updated, new)
-        byHash = new.electable.map { ($0, rank($0)) }.sorted { $0.1 < $1.1 }.map(\.0)
-        elect()
+        electableByHash = new.electable.map { ($0, rank($0)) }.sorted { $0.1 < $1.1 }.map(\.0)
+        updateRanking()
     }
 
     private func rank(_ id: PeerID) -> UInt64 {
@@ -171,14 +171,14 @@ package struct EverywhereMachine: Sendable {
     }
 
     /// Recomputes the ranking. Call this whenever a member is excluded or readmitted.
-    private mutating func elect() { ranked = byHash.filter { others[$0]?.isExcluded != true } }
+    private mutating func updateRanking() { ranked = electableByHash.filter { others[$0]?.isExcluded != true } }
 
     /// The first participating member in hash order. Instances may briefly disagree about it, which only costs an extra load.
     package var leader: PeerID? { ranked.first }
 
     /// The membership digest to send with a comparison. The receiver treats a matching digest as an acknowledgement of this instance's
     /// stamp, so the digest is inverted until local readers see the value with that stamp.
-    package var digest: UInt64 { members.map { complete < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
+    package var digest: UInt64 { members.map { completeStamp < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
 
     // MARK: Steps
 
@@ -189,11 +189,11 @@ package struct EverywhereMachine: Sendable {
         // If only this instance cannot reach the leader, it polls the next member in the ranking instead.
         let fallbackLeader = isLeader ? nil : ranked.first { others[$0]?.failureCount == 0 }
         var effects: [Effect] = []
-        if searchEnds == nil { searchEnds = nanoseconds &+ Self.searchNanoseconds }
+        if searchDeadline == nil { searchDeadline = nanoseconds &+ Self.searchNanoseconds }
         // An instance without a value asks one member at a time, because each would send the whole value.
         var canSend = latestStamp > .zero || !members.others.contains { others[$0]?.hasRequestInFlight == true }
         // The instance that loaded the value compares with all members, even if it is not the leader.
-        let notifiesAll = isLeader || reloads > 0 || latestStamp == lastLoadedStamp
+        let notifiesAll = isLeader || waitingReloads > 0 || latestStamp == lastLoadedStamp
         for id in members.others where canSend {
             guard let other = others[id], !other.hasRequestInFlight, !other.isExcluded, nanoseconds >= other.retryAt else { continue }
             let shouldNotify = (notifiesAll || latestStamp == .zero) && other.knownStamp.map { $0 < latestStamp } ?? true
@@ -204,7 +204,7 @@ package struct EverywhereMachine: Sendable {
         }
         while let oldest = loads.first, nanoseconds &- oldest.start >= Self.loadNanoseconds {
             loads.removeFirst()
-            loadAt = nanoseconds &+ Self.loadPauseNanoseconds
+            loadRetryAt = nanoseconds &+ Self.loadPauseNanoseconds
             effects.append(.timeOut(number: oldest.number))
         }
         if let load = nextLoad(now) {
@@ -222,9 +222,9 @@ package struct EverywhereMachine: Sendable {
             return nil
         }
         if awaitedLoad > lastStartedLoad { return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: nil) }
-        guard time >= loadAt else { return nil }
+        guard time >= loadRetryAt else { return nil }
         if loads.isEmpty, isDue(now) { return Load(number: lastStartedLoad + 1, start: time, isRefresh: true, replaces: nil) }
-        guard complete < latestStamp, !loads.contains(where: { $0.replaces == latestStamp }) else { return nil }
+        guard completeStamp < latestStamp, !loads.contains(where: { $0.replaces == latestStamp }) else { return nil }
         return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: latestStamp)
     }
 
@@ -233,27 +233,28 @@ package struct EverywhereMachine: Sendable {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
         let fallbackDelay = Int64(position) * Self.leaderFallbackNanoseconds, dueAt = latestStamp.milliseconds + refreshMilliseconds
         guard latestStamp == .zero else { return dueAt + UInt64(fallbackDelay / 1_000_000) <= now.clusterMilliseconds }
-        return position == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- fallbackDelay >= searchEnds ?? .max
+        return position == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- fallbackDelay >= searchDeadline ?? .max
     }
 
     private func hasSearched(_ now: Int64) -> Bool {
-        now >= searchEnds ?? .max || members?.others.allSatisfy { others[$0]?.knownStamp != nil || others[$0]?.isExcluded == true } == true
+        now >= searchDeadline ?? .max
+            || members?.others.allSatisfy { others[$0]?.knownStamp != nil || others[$0]?.isExcluded == true } == true
     }
 
     /// Accepts a value and returns `true` if it is newer than the current value. Otherwise returns `false`.
     ///
     /// Show the value to readers if ``visibleStamp`` equals its stamp afterwards.
     /// - Parameter isComplete: Whether the value was loaded with the same fields as this instance's type has.
-    package mutating func take(_ stamp: Stamp, isComplete: Bool = true) -> Bool {
+    package mutating func accept(_ stamp: Stamp, isComplete: Bool = true) -> Bool {
         guard stamp > latestStamp else { return false }
         latestStamp = stamp
-        if isComplete, stamp > visibleStamp { (visibleStamp, complete) = (stamp, stamp) }
+        if isComplete, stamp > visibleStamp { (visibleStamp, completeStamp) = (stamp, stamp) }
         return true
     }
 
     /// Call this after a failed load. Returns `true` if readers should see the incomplete value, because they never had a complete one.
     package mutating func fallBackToIncomplete() -> Bool {
-        guard complete == .zero, latestStamp > visibleStamp else { return false }
+        guard completeStamp == .zero, latestStamp > visibleStamp else { return false }
         visibleStamp = latestStamp
         return true
     }
@@ -261,10 +262,10 @@ package struct EverywhereMachine: Sendable {
     /// Clears all stamps when the clock moves backwards, because the old stamps would beat those of newly loaded values for a long time.
     /// Readers keep their value until the next comparison.
     package mutating func reset() {
-        (latestStamp, lastLoadedStamp, searchEnds, others, members) = (.zero, .zero, nil, [:], nil)
+        (latestStamp, lastLoadedStamp, searchDeadline, others, members) = (.zero, .zero, nil, [:], nil)
         // Running loads have stamps from the old clock, so they count as failed.
-        (loads, lastSuccessfulLoad, loadAt, visibleStamp, complete) = ([], 0, .min, .zero, .zero)
-        (byHash, ranked) = ([], [])
+        (loads, lastSuccessfulLoad, loadRetryAt, visibleStamp, completeStamp) = ([], 0, .min, .zero, .zero)
+        (electableByHash, ranked) = ([], [])
     }
 
     // MARK: Comparing
@@ -274,12 +275,12 @@ package struct EverywhereMachine: Sendable {
         guard let requester = others[other] else { return .unknownMember }
         if requester.isExcluded {
             others[other]?.readmit()
-            elect()
+            updateRanking()
         }
         if stamp != latestStamp { return stamp < latestStamp ? .newer : .behind }
         let digestsMatch = digest == members?.digest
         if digestsMatch { others[other]?.knownStamp = stamp }
-        return .same(agrees: digestsMatch && complete == latestStamp)
+        return .same(isAcknowledged: digestsMatch && completeStamp == latestStamp)
     }
 
     package mutating func answered(by id: PeerID, _ response: Response, now: Instant) {
@@ -291,17 +292,17 @@ package struct EverywhereMachine: Sendable {
         switch response {
         case .has(let stamp): other.knownStamp = max(stamp, other.knownStamp ?? .zero)
         case .noNewerValue: other.knownStamp = other.knownStamp ?? .zero
-        case .disagrees: other.retryAt = retryAt
+        case .membersDiffer: other.retryAt = retryAt
         case .notRegistered: other.isUnregistered = true
         case .incompatible: other.isIncompatible = true
         case .unknownMember: (other.retryAt, other.pollAt) = (retryAt, .min)
         case .none:
-            let doublings = min(other.failureCount, isAwaited ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax)
+            let doublings = min(other.failureCount, hasWaitingReloads ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax)
             other.retryAt = now.nanoseconds &+ Self.retryNanoseconds << Int64(doublings)
             (other.failureCount, other.pollAt) = (other.failureCount + 1, .min)
         }
         others[id] = other
-        if other.isExcluded != wasExcluded { elect() }
+        if other.isExcluded != wasExcluded { updateRanking() }
     }
 
     // MARK: Loading
@@ -311,37 +312,37 @@ package struct EverywhereMachine: Sendable {
         guard let index = loads.firstIndex(where: { $0.number == number }) else { return .obsolete }
         let load = loads.remove(at: index)
         guard let stamp else {
-            loadAt = now.nanoseconds &+ Self.loadPauseNanoseconds
+            loadRetryAt = now.nanoseconds &+ Self.loadPauseNanoseconds
             return .failed
         }
-        loadAt = .min
+        loadRetryAt = .min
         guard let replaced = load.replaces else {
             loads.removeFirst(index)
             (lastSuccessfulLoad, lastLoadedStamp) = (number, stamp)
             return .shared
         }
-        guard replaced > complete, stamp > visibleStamp else { return .obsolete }
-        (visibleStamp, complete) = (stamp, replaced)
+        guard replaced > completeStamp, stamp > visibleStamp else { return .obsolete }
+        (visibleStamp, completeStamp) = (stamp, replaced)
         return .local
     }
 
     /// Requests a load that starts after this call. Call ``endReload()`` when ``isEverywhere(_:)`` is true or the caller stops waiting.
     /// - Returns: The load's number. Reloads that arrive before that load has started share it.
     package mutating func reload() -> UInt64 {
-        reloads += 1
+        waitingReloads += 1
         awaitedLoad = lastStartedLoad + 1
         // An excluded instance may have registered the value or changed its version since it was last contacted.
         for id in members?.others ?? [] { others[id]?.readmit() }
-        elect()
+        updateRanking()
         return awaitedLoad
     }
 
     /// The numbers of the loads whose results are still needed, in ascending order.
     package var running: [UInt64] { loads.map(\.number) }
 
-    package var isAwaited: Bool { reloads > 0 }
+    package var hasWaitingReloads: Bool { waitingReloads > 0 }
 
-    package mutating func endReload() { reloads -= 1 }
+    package mutating func endReload() { waitingReloads -= 1 }
 
     /// Whether this load or a later one has produced a value. Returns `nil` if the load has not finished.
     package func hasSucceeded(_ number: UInt64) -> Bool? {
@@ -354,7 +355,7 @@ package struct EverywhereMachine: Sendable {
     /// This includes instances that joined during the load. If member A gave new instance B an older value, then A's membership digest
     /// includes B. A's digest therefore matches ours only after we have learned of B too.
     package func isEverywhere(_ number: UInt64) -> Bool {
-        lastSuccessfulLoad >= number && complete >= lastLoadedStamp
+        lastSuccessfulLoad >= number && completeStamp >= lastLoadedStamp
             && others.values.allSatisfy { $0.isExcluded || $0.knownStamp.map { $0 >= lastLoadedStamp } ?? false }
     }
 

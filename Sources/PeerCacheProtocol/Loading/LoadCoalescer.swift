@@ -113,10 +113,10 @@ package struct LoadCoalescer: Sendable {
     }
 
     /// The lease of each key's joinable load.
-    private var newest: [LoadKey: Stamp] = [:]
+    private var joinableLeases: [LoadKey: Stamp] = [:]
     private var loads: [Stamp: Load] = [:]
     private var leases: [WaiterID: Stamp] = [:]
-    private var pauses = LoadBackoff()
+    private var backoff = LoadBackoff()
     private let timeout: Duration
     private let loadsMax: Int
     private let waitersMax: Int
@@ -136,8 +136,8 @@ package struct LoadCoalescer: Sendable {
 
     /// - Parameter stamp: The key's latest known stamp.
     package func progress(of key: LoadKey, latestKnownStamp stamp: Stamp, now: Instant) -> Progress {
-        if let lease = newest[key], lease > stamp, let load = loads[lease] { return .running(now - load.start) }
-        return pauses.isPaused(key.hash, at: now) ? .paused : .none
+        if let lease = joinableLeases[key], lease > stamp, let load = loads[lease] { return .running(now - load.start) }
+        return backoff.isPaused(key.hash, at: now) ? .paused : .none
     }
 
     /// Whether one of the load's waiters can query the data source itself.
@@ -159,7 +159,7 @@ package struct LoadCoalescer: Sendable {
             if outlivesWaiters, let running = leases[waiter] { loads[running]?.continuesWithoutWaiters = true }
         case .refresh(let key, let lease, let latestKnownStamp):
             switch progress(of: key, latestKnownStamp: latestKnownStamp, now: now) {
-            case .running: if let running = newest[key] { loads[running]?.continuesWithoutWaiters = true }
+            case .running: if let running = joinableLeases[key] { loads[running]?.continuesWithoutWaiters = true }
             case .none where loads.count < loadsMax:
                 start(lease, Load(key: key, start: now, continuesWithoutWaiters: true, waiters: []), &effects)
             case .none, .paused: break
@@ -181,9 +181,9 @@ package struct LoadCoalescer: Sendable {
             guard let load = remove(lease) else { return }
             // A refresh that stored nothing counts as a failure, so that the key backs off. Otherwise every read would refresh it again.
             if !hasFailed, !(isDiscarded && load.waiters.isEmpty) {
-                pauses.succeeded(load.key.hash)
+                backoff.succeeded(load.key.hash)
             } else if load.continuesWithoutWaiters {
-                pauses.failed(load.key.hash, at: now)
+                backoff.failed(load.key.hash, at: now)
             }
             effects.append(.resume(load.waiters.sorted(), lease: lease))
         case .abandoned(let waiter):
@@ -198,12 +198,12 @@ package struct LoadCoalescer: Sendable {
             _ = remove(lease)
             effects.append(.cancelLoader(lease: lease))
         case .tick:
-            pauses.tick(at: now)
+            backoff.tick(at: now)
             // Sort the leases so that the order of the effects is deterministic.
             for lease in loads.filter({ $0.value.grants != nil || $0.value.start + timeout <= now }).keys.sorted() {
                 grantSecondLease(lease, now, &effects)
                 guard let start = loads[lease]?.start, start + timeout <= now, let load = remove(lease) else { continue }
-                if load.continuesWithoutWaiters { pauses.failed(load.key.hash, at: now) }
+                if load.continuesWithoutWaiters { backoff.failed(load.key.hash, at: now) }
                 effects.append(.timeOut(load.waiters.sorted(), load.key, lease: lease))
             }
         }
@@ -213,7 +213,7 @@ package struct LoadCoalescer: Sendable {
         _ key: LoadKey, _ waiter: WaiterID, _ lease: Stamp, _ latestKnownStamp: Stamp, canLoad: Bool, _ now: Instant,
         _ effects: inout [Effect]
     ) {
-        if let running = newest[key], running > latestKnownStamp, let waiting = loads[running]?.waiters.count {
+        if let running = joinableLeases[key], running > latestKnownStamp, let waiting = loads[running]?.waiters.count {
             guard waiting < waitersMax else { return effects.append(.reject(waiter)) }
             join(running, waiter, canLoad: canLoad)
             if canLoad { grantSecondLease(running, now, &effects) }
@@ -238,7 +238,7 @@ package struct LoadCoalescer: Sendable {
         guard let load = loads[lease], let grants = load.grants, grants.leaseholders.isEmpty else { return }
         loads[lease]?.grants = nil
         // Without a loader this load cannot succeed, so later callers must start a new one.
-        if !grants.hasLoader, newest[load.key] == lease { newest[load.key] = nil }
+        if !grants.hasLoader, joinableLeases[load.key] == lease { joinableLeases[load.key] = nil }
         effects.append(.noWaiterCanLoad(lease: lease))
     }
 
@@ -253,14 +253,14 @@ package struct LoadCoalescer: Sendable {
     }
 
     private mutating func start(_ lease: Stamp, _ load: Load, _ effects: inout [Effect]) {
-        newest[load.key] = lease
+        joinableLeases[load.key] = lease
         loads[lease] = load
         effects.append(.startLoader(load.key, lease: lease))
     }
 
     private mutating func remove(_ lease: Stamp) -> Load? {
         guard let load = loads.removeValue(forKey: lease) else { return nil }
-        if newest[load.key] == lease { newest[load.key] = nil }
+        if joinableLeases[load.key] == lease { joinableLeases[load.key] = nil }
         for waiter in load.waiters { leases[waiter] = nil }
         for leaseholder in load.grants?.leaseholders ?? [] { leases[leaseholder] = nil }
         return load

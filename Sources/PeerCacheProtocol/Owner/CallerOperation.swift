@@ -30,8 +30,8 @@ package struct CallerOperation: Sendable {
 
     package enum Event: Hashable, Sendable {
         case started
-        /// The peer does not own the key, or does not serve its slot yet. `isAgreed` is true if it has the same placement.
-        case refused(isAgreed: Bool)
+        /// The peer does not own the key, or does not serve its slot yet. `hasSamePlacement` is true if it has the same placement.
+        case refused(hasSamePlacement: Bool)
         /// This peer owns the key but is not authoritative, and waiting for that to change is not worthwhile.
         case notAuthoritative
         /// No response arrived. `mayHaveWritten` is true if the request could have changed the key.
@@ -40,8 +40,8 @@ package struct CallerOperation: Sendable {
         case tooLate
         /// Another write changed the key between an update's read and its write.
         case conflict
-        /// No replica has the key. `isReached` is true if this peer was recently connected to the owner.
-        case missedAtReplicas(isReached: Bool)
+        /// No replica has the key. `wasOwnerConnected` is true if this peer was recently connected to the owner.
+        case missedAtReplicas(wasOwnerConnected: Bool)
         /// A wait has ended. `wasSignalled` is false if it timed out.
         case waited(wasSignalled: Bool)
     }

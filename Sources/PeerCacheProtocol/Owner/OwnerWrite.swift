@@ -21,8 +21,8 @@ package struct OwnerWrite: Sendable {
     private let ackedBy: Int
     private let isCallerLocal: Bool
     private let expectedStamp: Stamp?
-    private let written: Stamp?
-    /// The reason why ``stamp(above:mint:isServing:)`` returned no stamp.
+    private let crashedWriteStamp: Stamp?
+    /// The reason why ``stamp(above:makeStamp:isServing:)`` returned no stamp.
     private var rejection = Step.tooLate
 
     /// - Parameters:
@@ -30,25 +30,27 @@ package struct OwnerWrite: Sendable {
     ///   - isCallerLocal: Whether the caller is in the owner's process.
     ///   - expectedStamp: For an update, the key's latest known stamp when the caller read it.
     package init(ackedBy: Int, isCallerLocal: Bool, expectedStamp: Stamp? = nil) {
-        (self.ackedBy, self.isCallerLocal, self.expectedStamp, written) = (ackedBy, isCallerLocal, expectedStamp, nil)
+        (self.ackedBy, self.isCallerLocal, self.expectedStamp, crashedWriteStamp) = (ackedBy, isCallerLocal, expectedStamp, nil)
     }
 
     /// Creates a removal of any entry older than `written`, which is the stamp of a write that an owner acknowledged before crashing.
-    package init(removingOlderThan written: Stamp) { (ackedBy, isCallerLocal, expectedStamp, self.written) = (1, false, nil, written) }
+    package init(removingOlderThan written: Stamp) {
+        (ackedBy, isCallerLocal, expectedStamp, self.crashedWriteStamp) = (1, false, nil, written)
+    }
 
     /// Returns the write's stamp, or `nil` if it must not be stored. Call this under the same store lock that stores the write.
     ///
     /// The lock fences the write. A successor reads the slot after this peer has stopped serving it, so it sees every accepted write.
-    /// - Parameter mint: Returns a new stamp above the given one, or `nil` if the caller has given up.
-    package mutating func stamp(above known: Stamp, mint: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
+    /// - Parameter makeStamp: Returns a new stamp above the given one, or `nil` if the caller has given up.
+    package mutating func stamp(above known: Stamp, makeStamp: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
         var stamp: Stamp?
-        if let written {
+        if let crashedWriteStamp {
             // Stamp the removal just below the crashed owner's write, so that the write survives if a replica has it.
-            if known < written.predecessor { stamp = written.predecessor } else { rejection = .superseded }
+            if known < crashedWriteStamp.predecessor { stamp = crashedWriteStamp.predecessor } else { rejection = .superseded }
         } else if let expectedStamp, expectedStamp != known {
             rejection = .conflict
         } else {
-            stamp = mint(known)
+            stamp = makeStamp(known)
         }
         // The check comes after minting, so that the stamp lies within the lease even if the process is paused here.
         if isServing() { return stamp }

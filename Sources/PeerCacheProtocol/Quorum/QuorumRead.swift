@@ -60,7 +60,7 @@ package struct QuorumRead: Sendable {
         case answered(Response)
     }
 
-    private let scheme: QuorumScheme
+    private let quorumSizes: QuorumSizes
     private let responsesMin: Int
     private var voters: [Voter]
     private enum Write: Sendable, Equatable { case none, sent(version: UInt64), failed }
@@ -74,8 +74,8 @@ package struct QuorumRead: Sendable {
     /// - Parameters:
     ///   - voters: The number of voters in the slot's list.
     ///   - responsesMin: The number of responses needed to report a miss. It is raised to at least R.
-    package init(_ scheme: QuorumScheme, voters: Int, responsesMin: Int = 0) {
-        self.scheme = scheme
+    package init(_ scheme: QuorumSizes, voters: Int, responsesMin: Int = 0) {
+        self.quorumSizes = scheme
         self.responsesMin = max(responsesMin, scheme.readFrom)
         self.voters = Array(repeating: .idle, count: max(0, voters))
         writes = Array(repeating: .none, count: max(0, voters))
@@ -117,25 +117,25 @@ package struct QuorumRead: Sendable {
         let highest = responses.map(\.1.latestKnownStamp).max() ?? .zero
         guard let newest = responses.map(\.1).filter(\.hasEntry).max(by: { $0.isOlder(than: $1) }) else {
             if responses.count >= responsesMin { return .miss(latestKnownStamp: highest) }
-            return queryMore(max(scheme.votersMin, responsesMin) - responses.count, otherwise: .noQuorum)
+            return queryMore(max(quorumSizes.votersMin, responsesMin) - responses.count, otherwise: .noQuorum)
         }
         let stamp = newest.latestKnownStamp
         // A voter whose watermark is above `newest` may have dropped a newer value, so it does not count toward the read quorum.
-        guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
-            let wanted = responses.count >= scheme.votersMin ? voters.count : scheme.votersMin - responses.count
-            return queryMore(wanted, otherwise: missed(responses.count, highest))
+        guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= quorumSizes.readFrom else {
+            let wanted = responses.count >= quorumSizes.votersMin ? voters.count : quorumSizes.votersMin - responses.count
+            return queryMore(wanted, otherwise: missOrNoQuorum(responses.count, highest))
         }
         let source = responses.first { $0.1.isSame(as: newest) && ($0.1.hasValue || $0.1.isTombstone) }
         guard let source else {
             if fetchingFrom != nil { return .wait }
             guard let candidate = responses.first(where: { $0.1.isSame(as: newest) && !tried.contains($0.0) }) else {
-                return missed(responses.count, highest)
+                return missOrNoQuorum(responses.count, highest)
             }
             tried.append(candidate.0)
             fetchingFrom = candidate.0
             return .fetchValue(candidate.0)
         }
-        if responses.count(where: { $0.1.isNotOlder(than: newest) }) >= scheme.ackedBy {
+        if responses.count(where: { $0.1.isNotOlder(than: newest) }) >= quorumSizes.ackedBy {
             return source.1.isTombstone ? .miss(latestKnownStamp: highest) : .hit(stamp, valueFrom: source.0)
         }
         let lagging = voters.indices.filter { position in
@@ -143,13 +143,13 @@ package struct QuorumRead: Sendable {
             return writes[position] == .none
         }
         let isWriting = writes.contains { if case .sent = $0 { true } else { false } }
-        if lagging.isEmpty { return isWriting ? .wait : missed(responses.count, highest) }
+        if lagging.isEmpty { return isWriting ? .wait : missOrNoQuorum(responses.count, highest) }
         for position in lagging { writes[position] = .sent(version: newest.version) }
         version = newest.version
         return .write(stamp, to: lagging)
     }
 
-    private func missed(_ responseCount: Int, _ highest: Stamp) -> Step {
+    private func missOrNoQuorum(_ responseCount: Int, _ highest: Stamp) -> Step {
         responseCount >= responsesMin ? .miss(latestKnownStamp: highest) : .noQuorum
     }
 

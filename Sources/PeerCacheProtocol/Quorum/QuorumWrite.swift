@@ -8,8 +8,8 @@ package struct QuorumWrite: Sendable {
     package enum Step: Hashable, Sendable {
         /// Ask these voters for their latest known stamps.
         case query([Int])
-        /// Mint a stamp above this one and call ``minted(_:)``.
-        case mint(above: Stamp)
+        /// Mint a stamp above this one and call ``setStamp(_:)``.
+        case makeStamp(above: Stamp)
         /// Send the write to all voters.
         case write(Stamp)
         case wait
@@ -23,7 +23,7 @@ package struct QuorumWrite: Sendable {
     private enum Voter: Sendable { case idle, queried, failed, answered }
     private enum Ack: Sendable { case none, refused, unstorable, acknowledged }
 
-    private let scheme: QuorumScheme
+    private let quorumSizes: QuorumSizes
     private var voters: [Voter]
     private var highest = Stamp.zero
     private var acks: [Ack]
@@ -32,8 +32,8 @@ package struct QuorumWrite: Sendable {
     package private(set) var stamp: Stamp?
 
     /// - Parameter stamp: The stamp of a lease or of an attempt under an earlier placement, or `nil` to mint a new one.
-    package init(_ scheme: QuorumScheme, voters: Int, stamp: Stamp?) {
-        self.scheme = scheme
+    package init(_ scheme: QuorumSizes, voters: Int, stamp: Stamp?) {
+        self.quorumSizes = scheme
         self.voters = Array(repeating: .idle, count: max(0, voters))
         self.stamp = stamp
         acks = Array(repeating: .none, count: max(0, voters))
@@ -51,7 +51,7 @@ package struct QuorumWrite: Sendable {
         voters[voter] = .failed
     }
 
-    package mutating func minted(_ stamp: Stamp) { self.stamp = self.stamp ?? stamp }
+    package mutating func setStamp(_ stamp: Stamp) { self.stamp = self.stamp ?? stamp }
 
     /// Records that a voter has stored the write or has a newer entry.
     package mutating func acked(_ voter: Int) { if acks.indices.contains(voter) { acks[voter] = .acknowledged } }
@@ -69,22 +69,22 @@ package struct QuorumWrite: Sendable {
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
-        guard voters.count >= scheme.votersMin else { return .noQuorum }
+        guard voters.count >= quorumSizes.votersMin else { return .noQuorum }
         if let stamp {
             if !isWritten {
                 isWritten = true
                 return .write(stamp)
             }
             let ackCount = acks.count { $0 == .acknowledged }, unstorable = acks.count { $0 == .unstorable }
-            if ackCount >= scheme.ackedBy { return .done(stamp) }
-            if acks.count - unstorable < scheme.ackedBy { return .unstorable(stamp) }
-            return ackCount + acks.count { $0 == .none } < scheme.ackedBy ? .noQuorum : .wait
+            if ackCount >= quorumSizes.ackedBy { return .done(stamp) }
+            if acks.count - unstorable < quorumSizes.ackedBy { return .unstorable(stamp) }
+            return ackCount + acks.count { $0 == .none } < quorumSizes.ackedBy ? .noQuorum : .wait
         }
         let responseCount = voters.count { $0 == .answered }
-        if responseCount >= scheme.readFrom { return .mint(above: highest) }
+        if responseCount >= quorumSizes.readFrom { return .makeStamp(above: highest) }
         let waiting = voters.count { $0 == .queried }
-        if responseCount + waiting >= scheme.readFrom { return .wait }
-        let more = voters.replaceFirst(scheme.readFrom - responseCount - waiting, .idle, with: .queried)
+        if responseCount + waiting >= quorumSizes.readFrom { return .wait }
+        let more = voters.replaceFirst(quorumSizes.readFrom - responseCount - waiting, .idle, with: .queried)
         if more.isEmpty { return waiting > 0 ? .wait : .noQuorum }
         return .query(more)
     }

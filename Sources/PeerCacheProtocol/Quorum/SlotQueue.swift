@@ -10,14 +10,14 @@ struct SlotQueue: Sendable {
     var call: UInt64?
     var retryAt: Instant?
 
-    var rest: ArraySlice<Slot> { slots[first...] }
+    var remaining: ArraySlice<Slot> { slots[first...] }
 
     mutating func append(_ slot: Slot) { slots.append(slot) }
 
     /// - Complexity: O(queued slots).
     mutating func remove(_ removed: SlotSet) {
-        guard let next = rest.first, rest.contains(where: { removed.contains($0) }) else { return }
-        (slots, first) = (rest.filter { !removed.contains($0) }, 0)
+        guard let next = remaining.first, remaining.contains(where: { removed.contains($0) }) else { return }
+        (slots, first) = (remaining.filter { !removed.contains($0) }, 0)
         if removed.contains(next) { bucket = 0 }
         call = nil  // Ignore the batch in flight, because it may no longer match the head of the queue.
     }
@@ -27,8 +27,8 @@ struct SlotQueue: Sendable {
     mutating func finish(_ request: PullRequest, count: Int, next: Int) -> Bool {
         let requested = request.slots
         guard count > 0 || next > request.bucket, count <= requested.count else { return false }
-        for slot in requested.prefix(count) where rest.first == slot { first += 1 }
-        bucket = count < requested.count && rest.first == requested[count] ? next : 0
+        for slot in requested.prefix(count) where remaining.first == slot { first += 1 }
+        bucket = count < requested.count && remaining.first == requested[count] ? next : 0
         if first == slots.count { (slots, first) = ([], 0) }
         return true
     }

@@ -7,14 +7,14 @@ extension VoterMachine {
         /// None of the earlier voter lists has a completed write, so there is nothing to fetch.
         case noEarlierVotes
         /// Enough voters have left every relevant list. If there are no peers to fetch from, the local data is sufficient.
-        case fetch([PeerID], isAll: Bool)
+        case fetch([PeerID], isFullMerge: Bool)
     }
 
     /// The peers that voted under one placement, with the times of their votes if known. `isLast` marks a peer's last vote in the list.
-    private struct Voted {
+    private struct PlacementVotes {
         let placement: UInt64
         var voters: [PeerID] = []
-        var timed: [(peer: PeerID, at: UInt64, isLast: Bool)] = []
+        var voteTimes: [(peer: PeerID, at: UInt64, isLast: Bool)] = []
     }
 
     /// A summary of the responses from one list's voters.
@@ -22,11 +22,11 @@ extension VoterMachine {
         /// The voters that have left the list and still have their data from it.
         var left: [PeerID] = []
         /// The number of peers in `left` that never voted in the list.
-        var idle = 0
+        var nonVoterCount = 0
         /// The peers in `left` that did vote, grouped by placement.
-        var voted: [Voted] = []
+        var voted: [PlacementVotes] = []
         /// The number of voters that have left the list and discarded the slot, because all voters of a later list were voting.
-        var discarded = 0
+        var discardedCount = 0
     }
 
     private func summary(of list: VoterList, _ slot: Slot) -> ListSummary {
@@ -37,27 +37,27 @@ extension VoterMachine {
                 (own, discardedAt) = (list, self.discardedAt[slot.index])
             } else {
                 guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
-                own = peerState.named(list, slot)
+                own = peerState.reportedLists(list, slot)
                 discardedAt = peerState.discardedAt(slot)
             }
             guard discardedAt <= own?.adoptedAt ?? 0 else {
                 // Discarding a slot also drops its voter list. So if the peer still reports this list, the discard came before the list,
                 // and only looks later because ``SlotsSince`` rounded its time up.
-                if own?.adoptedAt ?? 0 == 0 { summary.discarded += 1 }
+                if own?.adoptedAt ?? 0 == 0 { summary.discardedCount += 1 }
                 continue
             }
             summary.left.append(peer)
-            guard let own, !own.voted.isEmpty else {
-                summary.idle += 1
+            guard let own, !own.votedPlacements.isEmpty else {
+                summary.nonVoterCount += 1
                 continue
             }
-            let isTimed = own.votedAt.count == own.voted.count
-            for (vote, placement) in own.voted.enumerated() {
+            let isTimed = own.votedAt.count == own.votedPlacements.count
+            for (vote, placement) in own.votedPlacements.enumerated() {
                 let position = summary.voted.firstIndex { $0.placement == placement } ?? summary.voted.count
-                if position == summary.voted.count { summary.voted.append(Voted(placement: placement)) }
+                if position == summary.voted.count { summary.voted.append(PlacementVotes(placement: placement)) }
                 summary.voted[position].voters.append(peer)
                 guard isTimed, own.votedAt[vote] > 0 else { continue }
-                summary.voted[position].timed.append((peer, own.votedAt[vote], vote == own.voted.count - 1))
+                summary.voted[position].voteTimes.append((peer, own.votedAt[vote], vote == own.votedPlacements.count - 1))
             }
         }
         return summary
@@ -89,19 +89,19 @@ extension VoterMachine {
         for (list, summary) in zip(open, summaries) {
             for voted in summary.voted where voted.voters.count >= quorum(list) {
                 closed.append(voted.placement)
-                let timed = voted.timed.filter { byEarlierVotes || $0.isLast }
+                let timed = voted.voteTimes.filter { byEarlierVotes || $0.isLast }
                 guard timed.count >= quorum(list), let at = timed.map(\.at).min(), at > latest else { continue }
                 (latest, witnesses) = (at, timed.prefix(quorum(list)).map(\.peer))
             }
         }
-        let currentQuorum = scheme.sealQuorum(of: voters(slot).count)
+        let currentQuorum = quorumSizes.sealQuorum(of: voters(slot).count)
         func needsFetch(_ peer: PeerID) -> Bool { peer != me && responses[peer]?.empty.contains(slot) != true }
         var (fetchFrom, isFullMerge, hasOpenList) = ([PeerID](), true, false)
         for (list, summary) in zip(open, summaries) {
             let quorum = quorum(list)
-            if summary.idle >= quorum || (list.since != 0 && list.since < latest) { continue }
-            if !list.closers.isEmpty, list.closers.allSatisfy({ closed.contains($0) }) { continue }
-            guard summary.left.count + summary.discarded >= quorum else { return .wait }
+            if summary.nonVoterCount >= quorum || (list.since != 0 && list.since < latest) { continue }
+            if !list.closingPlacements.isEmpty, list.closingPlacements.allSatisfy({ closed.contains($0) }) { continue }
+            guard summary.left.count + summary.discardedCount >= quorum else { return .wait }
             hasOpenList = true
             let votedQuorums = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
             for peers in votedQuorums.isEmpty ? [summary.left] : Array(votedQuorums) {
@@ -118,7 +118,7 @@ extension VoterMachine {
             for peer in witnesses where needsFetch(peer) && !fetchFrom.contains(peer) { fetchFrom.append(peer) }
             hasOpenList = hasOpenList || !witnesses.isEmpty
         }
-        return hasOpenList ? .fetch(fetchFrom, isAll: isFullMerge) : .noEarlierVotes
+        return hasOpenList ? .fetch(fetchFrom, isFullMerge: isFullMerge) : .noEarlierVotes
     }
 
     /// Repeats the seal to each peer that does not know the time of the latest vote yet. After a failure, such a peer may be the only
@@ -141,10 +141,10 @@ extension VoterMachine {
     func mayHaveQuorum(_ slot: Slot) -> Bool {
         let latest = lists[slot.index].lists.reduce(0) { max($0, $1.since) }
         return lists[slot.index].lists.allSatisfy { list in
-            !list.closers.isEmpty || (list.since != 0 && list.since < latest)
+            !list.closingPlacements.isEmpty || (list.since != 0 && list.since < latest)
                 || list.voters.count { $0 == me || responses[$0]?.sealed.contains(slot) == true } >= quorum(list)
         }
     }
 
-    private func quorum(_ list: VoterList) -> Int { scheme.sealQuorum(of: list.voters.count) }
+    private func quorum(_ list: VoterList) -> Int { quorumSizes.sealQuorum(of: list.voters.count) }
 }

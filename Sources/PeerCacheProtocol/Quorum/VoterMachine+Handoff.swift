@@ -7,7 +7,7 @@ extension VoterMachine {
         guard queryAt.map({ $0 <= now }) ?? true else { return }
         queryAt = now + configuration.queryInterval
         var queries = SortedMap<PeerID, SlotSet>()
-        for slot in unfinished.slots {
+        for slot in slotsAwaitingCleanup.slots {
             for peer in finish(slot, &effects) where present.contains(peer) { queries.insert(slot, for: peer) }
         }
         for (peer, slots) in queries where !isQuerying(peer) {
@@ -22,8 +22,8 @@ extension VoterMachine {
     }
 
     /// The slots whose entries or lists this peer keeps only until all their voters are voting.
-    private var unfinished: SlotSet {
-        storedSlots.subtracting(assignedSlots).union(listed).subtracting(nonVotingSlots).subtracting(handedOffSlots)
+    private var slotsAwaitingCleanup: SlotSet {
+        storedSlots.subtracting(assignedSlots).union(slotsWithLists).subtracting(nonVotingSlots).subtracting(handedOffSlots)
     }
 
     /// Drops a slot's old state if all its voters are voting. This should happen promptly, because every list that is still open at the
@@ -41,20 +41,20 @@ extension VoterMachine {
     mutating func queryAnswered(by peer: PeerID, requested slots: SlotSet, _ response: Response, _ effects: inout [Effect]) {
         guard case .sealed(let response) = response else { return }
         responses.change(peer, default: PeerResponses()) { $0.voting.formUnion(response.voting.intersection(slots)) }
-        for slot in response.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
+        for slot in response.voting.intersection(slots).intersection(slotsAwaitingCleanup).slots { finish(slot, &effects) }
     }
 
     /// Drops a slot's old lists once all its voters are voting. A later seal can only make a voter leave the current list or a newer one.
     private mutating func close(_ slot: Slot) {
         lists[slot.index] = OpenLists()
-        listed.remove(slot)
+        slotsWithLists.remove(slot)
     }
 
     /// Discards a slot, because its new voters have all of this peer's data. This peer keeps reporting the new voters' list until it votes
     /// on the slot again, or sees that all voters of a later list are voting.
     private mutating func discard(_ slot: Slot, _ effects: inout [Effect]) {
         lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])
-        listed.insert(slot)
+        slotsWithLists.insert(slot)
         handedOffSlots.insert(slot)
         previouslyVotedSlots.insert(slot)
         guard storedSlots.contains(slot) else { return }

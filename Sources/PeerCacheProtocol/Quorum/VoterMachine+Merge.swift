@@ -16,12 +16,12 @@ extension VoterMachine {
     }
 
     mutating func fetch(_ effects: inout [Effect]) {
-        sources.removeAll { _, queue in queue.rest.isEmpty && queue.call == nil }
+        sources.removeAll { _, queue in queue.remaining.isEmpty && queue.call == nil }
         for peer in sources.keys {
-            guard let queue = sources[peer], queue.call == nil, queue.retryAt.map({ $0 <= now }) ?? true, !queue.rest.isEmpty else {
+            guard let queue = sources[peer], queue.call == nil, queue.retryAt.map({ $0 <= now }) ?? true, !queue.remaining.isEmpty else {
                 continue
             }
-            let request = PullRequest(slots: Array(queue.rest.prefix(PullRequest.slotsMax)), bucket: queue.bucket)
+            let request = PullRequest(slots: Array(queue.remaining.prefix(PullRequest.slotsMax)), bucket: queue.bucket)
             call(.pull(request), of: peer, as: .pull(peer, request), &effects)
             sources.change(peer) { $0.call = lastCall }
         }

@@ -32,12 +32,12 @@ extension VoterMachine {
     }
 
     /// Returns the delay between two rounds of seals. It grows while this peer cannot vote, because the voters may be permanently lost.
-    func pause(_ shortest: Duration) -> Duration { max(shortest, min((now - enteredAt) / 8, shortest * 16)) }
+    func resealDelay(_ shortest: Duration) -> Duration { max(shortest, min((now - placementChangedAt) / 8, shortest * 16)) }
 
     /// Repeats the seals periodically, because a peer that was not voting when it responded may be voting now.
     mutating func repeatSeals() {
         guard nonVotingCount > 0, resealAt.map({ $0 <= now }) ?? true else { return }
-        resealAt = now + pause(configuration.sealInterval)
+        resealAt = now + resealDelay(configuration.sealInterval)
         guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
         resealCount += 1
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
@@ -101,7 +101,7 @@ extension VoterMachine {
         for open in response.lists {
             for slot in open.slots where slots.contains(slot) && !voting.contains(slot) {
                 if lists[slot.index].lists.count < configuration.listsMax || lists[slot.index][open.list.voters] != nil {
-                    listed.insert(slot)
+                    slotsWithLists.insert(slot)
                     if lists[slot.index].merge(open.list) { changed.insert(slot) }
                 } else {
                     responses.change(peer) { $0.sealed.remove(slot) }
@@ -121,11 +121,11 @@ extension VoterMachine {
         let all = voters(slot)
         guard hasWaitedForVoters || all.allSatisfy({ $0 == me || responses[$0]?.sealed.contains(slot) == true || !present.contains($0) })
         else { return }
-        fetchesAll.insert(slot)
+        pendingFullMerges.insert(slot)
         let voters = all.filter { responses[$0]?.voting.contains(slot) == true }
         bootstrappedSlots.remove(slot)
-        if voters.count >= scheme.readFrom {
-            let chosen = Array(voters.prefix(scheme.readFrom))
+        if voters.count >= quorumSizes.readFrom {
+            let chosen = Array(voters.prefix(quorumSizes.readFrom))
             if chosen.allSatisfy({ responses[$0]?.bootstrappedSlots.contains(slot) == true }) { bootstrappedSlots.insert(slot) }
             return fetch(slot, from: chosen)
         }
@@ -134,7 +134,7 @@ extension VoterMachine {
         switch decide(slot) {
         case .wait: return
         case .fetch(let peers, let isFullMerge):
-            if !isFullMerge { fetchesAll.remove(slot) }
+            if !isFullMerge { pendingFullMerges.remove(slot) }
             return fetch(slot, from: peers)
         case .noEarlierVotes: break
         }
@@ -149,7 +149,7 @@ extension VoterMachine {
         vote(slot)
     }
 
-    private var hasWaitedForVoters: Bool { now - enteredAt >= configuration.voterWaitTime }
+    private var hasWaitedForVoters: Bool { now - placementChangedAt >= configuration.voterWaitTime }
 
     /// Stops waiting for the voters that have not responded within `voterWaitTime`.
     mutating func stopWaitingForVoters(_ effects: inout [Effect]) {
@@ -161,14 +161,14 @@ extension VoterMachine {
     mutating func vote(_ slot: Slot) {
         voting.insert(slot)
         votedAt = now.hlc
-        if fetchesAll.contains(slot) { fullyMergedSlots.insert(slot) }
+        if pendingFullMerges.contains(slot) { fullyMergedSlots.insert(slot) }
         if !bootstrappedSlots.contains(slot) { previouslyVotedSlots.insert(slot) }
         pendingSeals.updateAll { _, slots in slots.remove(slot) }
     }
 
     /// Restarts the slots that have been unavailable for `resetAfter`, if that is configured, assuming that their voters are lost.
     mutating func resetUnavailableSlots(_ effects: inout [Effect]) {
-        guard let resetAfter = configuration.resetAfter, nonVotingCount > 0, now - enteredAt >= resetAfter,
+        guard let resetAfter = configuration.resetAfter, nonVotingCount > 0, now - placementChangedAt >= resetAfter,
             present.count + 1 >= configuration.minimumPeers, responses.count + 1 >= configuration.minimumPeers
         else { return }
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {

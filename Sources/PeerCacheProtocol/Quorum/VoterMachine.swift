@@ -3,35 +3,35 @@ package import PeerCacheCore
 /// Decides when this peer may vote on the slots of strict caches (`Protocol.md, "Voters of strict caches"`). After a placement change, it
 /// votes only once enough former voters have left their lists that no quorum can form there, and it has merged their data.
 ///
-/// This is a pure state machine, with one instance per peer and ``QuorumScheme``. It is based on the reconfiguration protocol of
+/// This is a pure state machine, with one instance per peer and ``QuorumSizes``. It is based on the reconfiguration protocol of
 /// Viewstamped Replication (Liskov and Cowling, 2012), but runs separately for each slot and has no leader.
 package struct VoterMachine: Sendable {
-    package let scheme: QuorumScheme
+    package let quorumSizes: QuorumSizes
     let me: PeerID
     let configuration: VoterConfiguration
 
     package internal(set) var placement = Placement.empty
     /// The clock reading at which this peer adopted the placement.
-    var entered: UInt64 = 0
+    var adoptedAt: UInt64 = 0
     /// `max(entered, t)`, where `t` is the time of the latest known vote under an earlier placement, including times learned from seals.
     var since: UInt64 = 0
     /// The clock reading of this peer's last vote under the current placement.
     var votedAt: UInt64 = 0
-    var enteredAt = Instant.zero
+    var placementChangedAt = Instant.zero
     var present: [PeerID] = []
     /// The slots for which the placement lists this peer as a voter.
     package internal(set) var assignedSlots = SlotSet()
     /// The slots on which this peer is voting.
     package internal(set) var voting = SlotSet()
     /// The slots for which another peer has sealed this peer, and so may already be voting under the current placement.
-    var mayBeOpen = SlotSet()
+    var sealedByOthers = SlotSet()
     /// For each slot, the voter lists of earlier placements that may still form a quorum. Closed lists are kept too until all current
     /// voters are voting, because this peer must report those lists to the voters that are still waiting.
     package var lists: [OpenLists]
     /// The slots on which this peer is voting and for which it fetched everything that any voter knew.
     var fullyMergedSlots = SlotSet()
     /// The slots that have entries in ``lists``.
-    var listed = SlotSet()
+    var slotsWithLists = SlotSet()
     /// The slots that have moved to other peers, all of which have confirmed that they are voting.
     var handedOffSlots = SlotSet()
     /// The slots for which this peer stores data.
@@ -57,7 +57,7 @@ package struct VoterMachine: Sendable {
     var hasStoppedWaiting = false
 
     /// The slots whose pending fetch covers everything that any voter knows.
-    var fetchesAll = SlotSet()
+    var pendingFullMerges = SlotSet()
     var sources = SortedMap<PeerID, SlotQueue>()
     /// For each slot, the number of sources that remain to be fetched. Zero means that no fetch is in progress.
     var sourcesLeft: [UInt8]
@@ -80,7 +80,7 @@ package struct VoterMachine: Sendable {
         /// The times at which the peer discarded slots, from its latest response about each slot.
         var times: [(slots: SlotSet, discardTimes: [SlotsSince])] = []
         /// The voter lists that include the peer, keyed by ``VoterList/votersSum`` because there may be hundreds. It is never iterated.
-        private var named: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
+        private var reportedLists: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
 
         func discardedAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.discardTimes[slot] ?? 0 }
 
@@ -90,13 +90,13 @@ package struct VoterMachine: Sendable {
             times.append((slots, discardTimes))
         }
 
-        func named(_ list: VoterList, _ slot: Slot) -> VoterList? {
-            named[list.votersSum]?.first { $0.slots.contains(slot) && $0.list.voters == list.voters }?.list
+        func reportedLists(_ list: VoterList, _ slot: Slot) -> VoterList? {
+            reportedLists[list.votersSum]?.first { $0.slots.contains(slot) && $0.list.voters == list.voters }?.list
         }
 
         mutating func note(_ open: OpenList) {
             let sum = open.list.votersSum
-            var same = named.removeValue(forKey: sum) ?? []
+            var same = reportedLists.removeValue(forKey: sum) ?? []
             for position in same.indices where same[position].list.voters == open.list.voters {
                 // Remove the slots individually, because most lists have far fewer slots than a `SlotSet` has words.
                 for slot in open.slots { same[position].slots.remove(slot) }
@@ -107,7 +107,7 @@ package struct VoterMachine: Sendable {
             } else {
                 same.append((open.list, SlotSet(open.slots)))
             }
-            named[sum] = same
+            reportedLists[sum] = same
         }
     }
 
@@ -117,8 +117,8 @@ package struct VoterMachine: Sendable {
         case pull(PeerID, PullRequest)
     }
 
-    package init(_ configuration: VoterConfiguration, scheme: QuorumScheme, me: PeerID) {
-        (self.configuration, self.scheme, self.me) = (configuration, scheme, me)
+    package init(_ configuration: VoterConfiguration, quorumSizes: QuorumSizes, me: PeerID) {
+        (self.configuration, self.quorumSizes, self.me) = (configuration, quorumSizes, me)
         lists = Array(repeating: OpenLists(), count: configuration.slotRange.upperBound)
         discardedAt = Array(repeating: 0, count: configuration.slotRange.upperBound)
         sourcesLeft = Array(repeating: 0, count: configuration.slotRange.upperBound)
@@ -128,7 +128,7 @@ package struct VoterMachine: Sendable {
     /// Resets the machine for a new peer ID. Responses to earlier calls are ignored.
     package mutating func reset(as me: PeerID) {
         let last = lastCall
-        self = VoterMachine(configuration, scheme: scheme, me: me)
+        self = VoterMachine(configuration, quorumSizes: quorumSizes, me: me)
         lastCall = last
     }
 
@@ -165,7 +165,7 @@ package struct VoterMachine: Sendable {
     /// Whether the machine needs a tick every few milliseconds.
     package var isBusy: Bool { nonVotingCount > 0 }
 
-    func voters(_ slot: Slot) -> [PeerID] { placement.peers(of: slot, copies: scheme.copies) }
+    func voters(_ slot: Slot) -> [PeerID] { placement.peers(of: slot, copies: quorumSizes.copies) }
 
     mutating func call(_ request: Request, of peer: PeerID, as call: Call, _ effects: inout [Effect]) {
         lastCall += 1
@@ -192,7 +192,7 @@ package struct VoterMachine: Sendable {
         var shared = Set<VoterList>()  // Used only for lookups.
         for slot in configuration.slots {
             leave(slot, closers: closers, shared: &shared)
-            guard let index, next.isReplica(index, of: slot, copies: scheme.copies) else {
+            guard let index, next.isReplica(index, of: slot, copies: quorumSizes.copies) else {
                 assignedSlots.remove(slot)
                 continue
             }
@@ -202,15 +202,15 @@ package struct VoterMachine: Sendable {
             effects.append(.adopt(slot))
         }
         placement = next
-        (entered, enteredAt) = (now.hlc, now)
-        (since, votedAt) = (entered, 0)
+        (adoptedAt, placementChangedAt) = (now.hlc, now)
+        (since, votedAt) = (adoptedAt, 0)
         resealAt = now + configuration.sealInterval
         hasStoppedWaiting = configuration.voterWaitTime <= .zero
         voting = SlotSet()
         fullyMergedSlots = SlotSet()
         bootstrappedSlots = SlotSet()
         handedOffSlots = SlotSet()
-        mayBeOpen = SlotSet()
+        sealedByOthers = SlotSet()
         responses = SortedMap()
         latestVotes = [UInt64](repeating: 0, count: configuration.slotRange.upperBound)
         minSince = .max
@@ -230,10 +230,10 @@ package struct VoterMachine: Sendable {
             if fullyMergedSlots.contains(slot) { lists[slot.index].dropUnvoted() }
             lists[slot.index].close(by: closers)
         }
-        guard isVoting || mayBeOpen.contains(slot) else { return }
-        listed.insert(slot)
+        guard isVoting || sealedByOthers.contains(slot) else { return }
+        slotsWithLists.insert(slot)
         lists[slot.index].leave(
-            voters(slot), entered: entered, since: since, placement.digest, votedAt: isVoting ? votedAt : nil, shared: &shared)
+            voters(slot), entered: adoptedAt, since: since, placement.digest, votedAt: isVoting ? votedAt : nil, shared: &shared)
     }
 
     // MARK: Responding to seals
@@ -243,7 +243,7 @@ package struct VoterMachine: Sendable {
         guard seal.placement == placement.digest else { return nil }
         var response = SealResponse(voting: voting.intersection(seal.slots))
         if seal.isQuery { return response }
-        guard take(seal) else { return nil }
+        guard recordSeal(seal) else { return nil }
         since = max(since, seal.since)
         response.since = since
         response.previouslyVoted = previouslyVotedSlots.intersection(seal.slots)
@@ -259,20 +259,20 @@ package struct VoterMachine: Sendable {
     }
 
     /// Records the seal's lists, and that its sender may start voting soon. Returns `false` if the lists do not fit.
-    private mutating func take(_ seal: Seal) -> Bool {
+    private mutating func recordSeal(_ seal: Seal) -> Bool {
         for open in seal.lists {
             for slot in open.slots where lists[slot.index].lists.count >= configuration.listsMax {
                 if lists[slot.index][open.list.voters] == nil, !voting.contains(slot) { return false }
             }
         }
         let canBootstrap = present.count + 1 >= configuration.minimumPeers
-        if canBootstrap { mayBeOpen.formUnion(seal.slots.subtracting(previouslyVotedSlots)) }
+        if canBootstrap { sealedByOthers.formUnion(seal.slots.subtracting(previouslyVotedSlots)) }
         var changed = SlotSet()
         for open in seal.lists {
             for slot in open.slots where seal.slots.contains(slot) {
-                mayBeOpen.insert(slot)
+                sealedByOthers.insert(slot)
                 if voting.contains(slot) { continue }
-                listed.insert(slot)
+                slotsWithLists.insert(slot)
                 if lists[slot.index].merge(open.list), assignedSlots.contains(slot) { changed.insert(slot) }
             }
         }

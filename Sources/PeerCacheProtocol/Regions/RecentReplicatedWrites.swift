@@ -10,30 +10,30 @@ package struct RecentReplicatedWrites: Sendable {
         /// The slots that changed owners, by former owner.
         var moved = SortedMap<PeerID, SlotSet>()
     }
-    private var latest = Generation(), before = Generation()
+    private var latest = Generation(), previous = Generation()
     private var rotatedAt: Int64 = 0
 
     package init() {}
 
-    package var buckets: BucketSet { latest.buckets.union(before.buckets) }
+    package var buckets: BucketSet { latest.buckets.union(previous.buckets) }
 
     package mutating func insert(_ bucket: BucketIndex) { latest.buckets.insert(bucket) }
 
     package mutating func moved(_ slot: Slot, from owner: PeerID) { latest.moved.insert(slot, for: owner) }
 
     /// Whether the slot recently had another owner, which may have written to it just before the move.
-    package func hasMoved(_ slot: Slot) -> Bool { [latest.moved, before.moved].contains { $0.values.contains { $0.contains(slot) } } }
+    package func hasMoved(_ slot: Slot) -> Bool { [latest.moved, previous.moved].contains { $0.values.contains { $0.contains(slot) } } }
 
     /// Returns the buckets that departed owners may have written, including those in slots that moved before the departure was noticed.
     /// Each owner's buckets are returned only once.
     package mutating func takeBucketsOfDepartedOwners(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
-        for part in [latest.moved, before.moved] {
+        for part in [latest.moved, previous.moved] {
             for (owner, lost) in part where hasDeparted(owner) { slots.formUnion(lost) }
         }
         if slots.isEmpty { return BucketSet() }
         latest.moved.removeAll { owner, _ in hasDeparted(owner) }
-        before.moved.removeAll { owner, _ in hasDeparted(owner) }
+        previous.moved.removeAll { owner, _ in hasDeparted(owner) }
         return buckets.intersection(slots)
     }
 
@@ -42,6 +42,6 @@ package struct RecentReplicatedWrites: Sendable {
     package mutating func tick(at now: Int64, keepsRecords: Bool) {
         if keepsRecords { rotatedAt = now }
         guard now - rotatedAt >= Self.keepFor else { return }
-        (before, latest, rotatedAt) = (latest, Generation(), now)
+        (previous, latest, rotatedAt) = (latest, Generation(), now)
     }
 }

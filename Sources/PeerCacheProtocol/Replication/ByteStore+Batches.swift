@@ -14,16 +14,16 @@ package struct BatchContext {
     package var accepts: (Stamp) -> Bool
     package var now: Tick
     /// Whether entries of unknown caches raise their bucket's watermark, as if they had been stored and evicted. Voters set this.
-    package var dropsUnknown: Bool
+    package var evictsUnknownCaches: Bool
 
     package init(
         cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?, isReplica: @escaping (CacheIndex, Slot) -> Bool,
         isSourceAuthoritative: @escaping (CacheIndex, Slot) -> Bool = { _, _ in true },
         hash: @escaping (CacheIndex, UnsafeRawBufferPointer) -> UInt64, accepts: @escaping (Stamp) -> Bool, now: Tick,
-        dropsUnknown: Bool = false
+        evictsUnknownCaches: Bool = false
     ) {
         (self.cache, self.isReplica, self.hash, self.accepts, self.now) = (cache, isReplica, hash, accepts, now)
-        self.dropsUnknown = dropsUnknown
+        self.evictsUnknownCaches = evictsUnknownCaches
         self.isSourceAuthoritative = isSourceAuthoritative
     }
 
@@ -33,15 +33,15 @@ package struct BatchContext {
 
     /// Returns the per-cache watermarks of caches that the sender is still fetching. Voters use the bucket's watermark, which is no lower.
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
-        guard !dropsUnknown else { return [:] }
+        guard !evictsUnknownCaches else { return [:] }
         return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
             if let cache = caches[found.cache] { cacheWatermarks[cache] = found.stamp }
         }
     }
 
     /// Returns the highest stamp among the bucket's entries of unknown caches.
-    fileprivate func unknown(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> Stamp {
-        guard dropsUnknown else { return .zero }
+    fileprivate func highestUnknownCacheStamp(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> Stamp {
+        guard evictsUnknownCaches else { return .zero }
         return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
     }
 
@@ -144,7 +144,7 @@ extension ByteStore {
         case .tombstone:
             return applyTombstone(
                 id, entry.key.bytes, version: SourceVersion.read(entry.value), stamp: entry.stamp,
-                keep: Tick(milliseconds: entry.stamp.milliseconds + ttlMilliseconds), now: now)
+                keepUntil: Tick(milliseconds: entry.stamp.milliseconds + ttlMilliseconds), now: now)
         case .value:
             return entry.tags.bytes.withUnsafeBytes { tags in
                 apply(
@@ -182,7 +182,7 @@ extension ByteStore {
                 merge(entry, id, context, &result)
             }
             if isPossiblyStale { dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark) }
-            let unknown = context.unknown(bucket, localCaches)
+            let unknown = context.highestUnknownCacheStamp(bucket, localCaches)
             if unknown > .zero { raiseWatermark(of: bucket.index, to: unknown) { _ in .zero } }
             if result.deferred.count > deferredBefore {
                 result.watermarks.append(

@@ -94,7 +94,7 @@ extension ByteStore {
     /// Resolves conflicting writes from both sides of a partition in a reloadable cache. Versioned caches compare source versions instead.
     private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
         let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
-        _ = applyTombstone(id, key, stamp: stamp.successor, keep: keep, now: context.now)
+        _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keep, now: context.now)
     }
 
     // MARK: Invalidations in versioned caches

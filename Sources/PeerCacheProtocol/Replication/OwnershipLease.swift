@@ -80,7 +80,7 @@ package struct OwnershipLease: Sendable {
     /// The unhandled change, if there is one. The driver passes its inputs to the machine, and then calls ``acknowledge(_:)``.
     package var pendingChange: Change? {
         guard generation != handledGeneration else { return nil }
-        return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.authority(status)], generation: generation)
+        return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.leaseStatus(status)], generation: generation)
     }
 
     package mutating func acknowledge(_ change: Change) { handledGeneration = change.generation }

@@ -9,7 +9,7 @@ extension ReplicaMachine {
         newMembers = newMembers.filter(isPresent) + joined
         previousOwners = previousOwners.filter(isPresent)
         missed.removeAll { peer, _ in !isPresent(peer) }
-        unchecked.removeAll { peer, _ in !isPresent(peer) }
+        pendingComparisons.removeAll { peer, _ in !isPresent(peer) }
         // Reports and transfers are only valid under the placement that they were made for.
         (polls, sources) = (SortedMap(), SortedMap())
 

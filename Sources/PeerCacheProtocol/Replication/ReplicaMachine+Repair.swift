@@ -14,13 +14,13 @@ extension ReplicaMachine {
     }
 
     /// Schedules an early comparison of the slot with a replica.
-    mutating func check(_ slot: Slot, at peer: PeerID) {
+    mutating func scheduleComparison(_ slot: Slot, at peer: PeerID) {
         guard peer != me, present.contains(peer) else { return }
-        unchecked.insert(slot, for: peer)
+        pendingComparisons.insert(slot, for: peer)
     }
 
     mutating func check(_ buckets: [BucketIndex], at peer: PeerID) {
-        for bucket in buckets { check(Slot(containing: bucket), at: peer) }
+        for bucket in buckets { scheduleComparison(Slot(containing: bucket), at: peer) }
     }
 
     mutating func advanceRepair(_ effects: inout [Effect]) {
@@ -29,14 +29,14 @@ extension ReplicaMachine {
         repairAt = now + configuration.repairEvery
         guard max(maxCopies, voters) > 1, !present.isEmpty else { return }
         recheckBuckets(&effects)
-        var slotsByPeer = takeUnchecked()
+        var slotsByPeer = takePendingComparisons()
         for slot in nextSlots() {
-            for peer in partners(of: slot) where present.contains(peer) { slotsByPeer.insert(slot, for: peer) }
+            for peer in comparisonPeers(of: slot) where present.contains(peer) { slotsByPeer.insert(slot, for: peer) }
         }
         for (peer, slots) in slotsByPeer {
             for part in slots.slots.slices(of: PullRequest.slotsMax) {
                 let buckets = part.flatMap { BucketIndex.all(of: $0) }
-                send(.compare(buckets), to: peer, as: .compare(peer, buckets, isSecond: false), &effects)
+                send(.compare(buckets), to: peer, as: .compare(peer, buckets, isRecheck: false), &effects)
             }
         }
     }
@@ -45,11 +45,11 @@ extension ReplicaMachine {
     private static let comparesMax = 1_024
 
     /// Dequeues the scheduled comparisons for this round, skipping slots that the two peers no longer share.
-    private mutating func takeUnchecked() -> SortedMap<PeerID, SlotSet> {
+    private mutating func takePendingComparisons() -> SortedMap<PeerID, SlotSet> {
         var slotsByPeer = SortedMap<PeerID, SlotSet>()
-        for (peer, slots) in unchecked {
+        for (peer, slots) in pendingComparisons {
             let part = SlotSet(slots.first(Self.comparesMax)), rest = slots.subtracting(part)
-            unchecked[peer] = rest.isEmpty ? nil : rest
+            pendingComparisons[peer] = rest.isEmpty ? nil : rest
             slotsByPeer[peer] = SlotSet(part.slots.filter { isReplica(peer, $0) })
         }
         return slotsByPeer
@@ -62,7 +62,7 @@ extension ReplicaMachine {
     }
 
     /// Returns the peers to compare a slot with. The driver skips strict caches if this peer is not voting on the slot yet.
-    private func partners(of slot: Slot) -> [PeerID] {
+    private func comparisonPeers(of slot: Slot) -> [PeerID] {
         let list = placement.peers(of: slot, copies: voters)
         let laterVoters = list.firstIndex(of: me).map { Array(list[($0 + 1)...]) } ?? []
         guard states[slot].phase == .owner else { return laterVoters }
@@ -77,35 +77,38 @@ extension ReplicaMachine {
         return (0..<steps).compactMap { Slot(index: (repairCursor + $0) % Slot.count) }
     }
 
-    mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isSecond: Bool, _ response: Response) {
+    mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isRecheck: Bool, _ response: Response) {
         // If the call failed, retry it later.
         guard case .differ(let found) = response else { return check(buckets, at: peer) }
         let requested = Set(buckets)  // Used only for lookups.
         for bucket in found where requested.contains(bucket) {
-            guard suspects.count < configuration.suspectsMax else {
+            guard differingBuckets.count < configuration.differingBucketsMax else {
                 check([bucket], at: peer)
                 continue
             }
-            suspects.append(DifferingBucket(peer: peer, bucket: bucket, dueAt: now + configuration.recheckDelay, isConfirmed: isSecond))
+            differingBuckets.append(
+                DifferingBucket(peer: peer, bucket: bucket, dueAt: now + configuration.recheckDelay, isConfirmed: isRecheck))
         }
     }
 
     private mutating func recheckBuckets(_ effects: inout [Effect]) {
         var due = SortedMap<PeerID, [BucketIndex]>()
-        for difference in suspects where !difference.isConfirmed && difference.dueAt <= now {
+        for difference in differingBuckets where !difference.isConfirmed && difference.dueAt <= now {
             due.change(difference.peer, default: []) { $0.append(difference.bucket) }
         }
-        suspects.removeAll { !$0.isConfirmed && $0.dueAt <= now }
+        differingBuckets.removeAll { !$0.isConfirmed && $0.dueAt <= now }
         for (peer, buckets) in due where present.contains(peer) {
             for part in buckets.slices(of: BucketSummary.countMax).map(Array.init) {
-                send(.compare(part), to: peer, as: .compare(peer, part, isSecond: true), &effects)
+                send(.compare(part), to: peer, as: .compare(peer, part, isRecheck: true), &effects)
             }
         }
     }
 
     private mutating func repairConfirmed(_ effects: inout [Effect]) {
-        while repairsRunning < configuration.repairsMax, allowance > 0, let position = suspects.firstIndex(where: \.isConfirmed) {
-            let difference = suspects.remove(at: position)
+        while repairsRunning < configuration.repairsMax, transferBudget > 0,
+            let position = differingBuckets.firstIndex(where: \.isConfirmed)
+        {
+            let difference = differingBuckets.remove(at: position)
             guard present.contains(difference.peer) else { continue }
             repairsRunning += 1
             send(.repair(difference.bucket), to: difference.peer, as: .repair(difference.peer, difference.bucket), &effects)

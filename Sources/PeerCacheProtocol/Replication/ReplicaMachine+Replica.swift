@@ -122,7 +122,7 @@ extension ReplicaMachine {
     package mutating func markDirty(_ slot: Slot, at peer: PeerID) {
         guard peer != me, present.contains(peer) else { return }
         missed.insert(slot, for: peer)
-        check(slot, at: peer)
+        scheduleComparison(slot, at: peer)
     }
 
     /// The missed writes that their replicas have not acknowledged yet.

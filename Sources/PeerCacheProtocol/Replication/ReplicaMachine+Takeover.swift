@@ -19,10 +19,10 @@ extension ReplicaMachine {
     }
 
     /// A takeover asks every member of a cluster up to this size.
-    private static let smallCluster = 64
+    private static let smallClusterMax = 64
 
-    mutating func authorityChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
-        authority = status
+    mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
+        leaseStatus = status
         // The unreachable peers may still be running. Take a later origin, so that their copies win if the two groups merge again.
         if status == .heldInIsolation { origin = now.hlc }
         // Other members may have taken over while the lease had lapsed.
@@ -63,7 +63,7 @@ extension ReplicaMachine {
     /// In a large cluster, only the previous owners, the members in the slots' preference lists and the leaving members can have copies.
     private func membersToQuery(about slots: SlotSet) -> [PeerID] {
         if slots.isEmpty { return [] }
-        if present.count <= Self.smallCluster { return present }
+        if present.count <= Self.smallClusterMax { return present }
         var listed = Set<UInt16>()  // Used only for lookups.
         for slot in slots.slots { listed.formUnion(placement.peerIndices(of: slot, copies: Placement.ranksMax)) }
         return previousOwners + present.filter { peer in placement.index(of: peer).map { listed.contains(UInt16(clamping: $0)) } ?? true }
@@ -99,7 +99,7 @@ extension ReplicaMachine {
     }
 
     mutating func advanceTakeover(isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
-        guard authority != .lapsed, let round = takeover else { return }
+        guard leaseStatus != .lapsed, let round = takeover else { return }
         for (peer, request) in round.pending {
             guard case .due(let time) = request, time <= now else { continue }
             let slots = newMembers.contains(peer) ? round.owned : round.slots

@@ -67,13 +67,13 @@ extension ReplicaMachine {
     }
 
     mutating func advanceTransfers(_ effects: inout [Effect]) {
-        refillAllowance()
+        refillTransferBudget()
         sources.removeAll { _, source in source.isIdle }
         for peer in sources.keys where sources[peer].map({ $0.retryAt <= now }) == true {
             if let source = sources[peer], source.urgentCall == nil, !demanded.isEmpty {
                 pull(source.nextUrgentSlots(of: demanded), from: peer, isUrgent: true, &effects)
             }
-            if let source = sources[peer], source.backgroundCall == nil, allowance > 0 {
+            if let source = sources[peer], source.backgroundCall == nil, transferBudget > 0 {
                 let waiting = source.owned.isEmpty ? source.replicated : source.owned
                 pull(waiting.first(PullRequest.slotsMax), from: peer, isUrgent: false, &effects)
             }
@@ -103,7 +103,7 @@ extension ReplicaMachine {
     ) {
         var (finished, nextBucket, delay) = (0, request.bucket, configuration.retryAfter)
         if case .pulled(let count, let next, let bytes) = response {
-            if !isUrgent { allowance -= bytes }
+            if !isUrgent { transferBudget -= bytes }
             let madeProgress = count <= request.slots.count && (count > 0 || next > request.bucket)
             if madeProgress { (finished, nextBucket, delay) = (count, next, .zero) }
         } else if case .placementMismatch = response {
@@ -132,10 +132,10 @@ extension ReplicaMachine {
         if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.placementMismatchRetry, &effects) }
     }
 
-    private mutating func refillAllowance() {
-        defer { allowanceAt = now }
-        guard let before = allowanceAt else { return }
+    private mutating func refillTransferBudget() {
+        defer { budgetRefilledAt = now }
+        guard let before = budgetRefilledAt else { return }
         let gained = Double(configuration.transferBytesPerSecond) * Double((now - before).nanosecondsSaturating) / 1e9
-        allowance = min(configuration.transferBytesPerSecond / 10, allowance + Int(min(gained, 1e12)))
+        transferBudget = min(configuration.transferBytesPerSecond / 10, transferBudget + Int(min(gained, 1e12)))
     }
 }

@@ -27,7 +27,7 @@ package struct ReplicaMachine: Sendable {
     var states = [SlotState](repeating: SlotState(), count: Slot.count)
 
     // Takeover.
-    var authority = OwnershipLease.Status.lapsed
+    var leaseStatus = OwnershipLease.Status.lapsed
     /// The ``SlotCopy/origin`` of this peer's group, or zero before its first takeover.
     var origin: UInt64 = 0
     var takeover: Takeover?
@@ -47,13 +47,13 @@ package struct ReplicaMachine: Sendable {
     /// Slots that requests are waiting for.
     var demanded = SlotSet()
     /// The number of bytes that background transfers may fetch now.
-    var allowance: Int
-    var allowanceAt: Instant?
+    var transferBudget: Int
+    var budgetRefilledAt: Instant?
 
     // Anti-entropy.
     /// Replicas, and the slots to compare with them.
-    var unchecked = SortedMap<PeerID, SlotSet>()
-    var suspects: [DifferingBucket] = []
+    var pendingComparisons = SortedMap<PeerID, SlotSet>()
+    var differingBuckets: [DifferingBucket] = []
     /// The next slot of the periodic comparison.
     var repairCursor = 0
     var repairAt: Instant?
@@ -66,7 +66,7 @@ package struct ReplicaMachine: Sendable {
     package init(_ configuration: ReplicaConfiguration = .init(), me: PeerID) {
         self.configuration = configuration
         self.me = me
-        allowance = configuration.transferBytesPerSecond
+        transferBudget = configuration.transferBytesPerSecond
     }
 
     /// Resets the machine for a new peer ID. Responses to earlier calls are ignored.
@@ -84,7 +84,7 @@ package struct ReplicaMachine: Sendable {
         case .placement(let placement, let present, let copies, let voters):
             self.voters = voters
             move(to: placement, present: present, copies: copies, &effects)
-        case .authority(let status): authorityChanged(to: status, &effects)
+        case .leaseStatus(let status): leaseStatusChanged(to: status, &effects)
         case .answered(let id, let response): answered(id, response, isEmpty: isEmpty, &effects)
         case .resumed: markDormant(&effects)
         case .returned:
@@ -109,7 +109,7 @@ package struct ReplicaMachine: Sendable {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
         // A new member discards its copies once it learns that the owner is serving, so reveal that only after it has reported them.
         let hasReported = !newMembers.contains(requester)
-        let report = SlotReport(origin: authority == .lapsed ? 0 : origin, slots: slots) { slot in
+        let report = SlotReport(origin: leaseStatus == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
             // Skip the store lookup during a takeover, because polling replicas ignore this copy until the slot is served.
             copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
@@ -175,7 +175,9 @@ package struct ReplicaMachine: Sendable {
     package var dirtyCount: Int { unacknowledgedMisses.values.reduce(0) { $0 + $1.count } }
 
     /// Whether the machine needs a tick every few milliseconds.
-    package var isBusy: Bool { (takeover != nil && authority != .lapsed) || !polls.isEmpty || !sources.isEmpty || !suspects.isEmpty }
+    package var isBusy: Bool {
+        (takeover != nil && leaseStatus != .lapsed) || !polls.isEmpty || !sources.isEmpty || !differingBuckets.isEmpty
+    }
 
     // MARK: Calls
 
@@ -183,7 +185,7 @@ package struct ReplicaMachine: Sendable {
         case takeoverReport(PeerID, SlotSet)
         case ownerReport(PeerID, SlotSet)
         case pull(PeerID, PullRequest, isUrgent: Bool)
-        case compare(PeerID, [BucketIndex], isSecond: Bool)
+        case compare(PeerID, [BucketIndex], isRecheck: Bool)
         case repair(PeerID, BucketIndex)
         case missed(PeerID, SlotSet)
     }
@@ -202,10 +204,10 @@ package struct ReplicaMachine: Sendable {
         case .ownerReport(let peer, let slots):
             ownerReported(id, by: peer, report(in: response, of: slots, by: peer, &effects), about: slots, isEmpty: isEmpty, &effects)
         case .pull(let peer, let request, let isUrgent): pulled(id, from: peer, request, isUrgent: isUrgent, response, &effects)
-        case .compare(let peer, let buckets, let isSecond): compared(buckets, with: peer, isSecond: isSecond, response)
+        case .compare(let peer, let buckets, let isSecond): compared(buckets, with: peer, isRecheck: isSecond, response)
         case .repair(let peer, let bucket):
             repairsRunning -= 1
-            if case .repaired(let bytes) = response { allowance -= bytes } else { check([bucket], at: peer) }
+            if case .repaired(let bytes) = response { transferBudget -= bytes } else { check([bucket], at: peer) }
         case .missed(let peer, let slots):
             if case .reported = response { return }
             for slot in slots.slots { markDirty(slot, at: peer) }

@@ -19,7 +19,7 @@ package struct ReplicaConfiguration: Hashable, Sendable {
     /// A bucket that differs is compared again after this time, because the difference may be a write in flight.
     package var recheckDelay: Duration = .seconds(2)
     /// The limits on buckets that wait for a repair, and on concurrent repairs.
-    package var suspectsMax = 4_096
+    package var differingBucketsMax = 4_096
     package var repairsMax = 4
 
     package init() {}
@@ -33,7 +33,7 @@ extension ReplicaMachine {
         /// options of the primary-backup caches, and `voters` is the largest number of voters of a strict cache.
         case placement(Placement, present: [PeerID], copies: [Int], voters: Int = 0)
         /// The status of this peer's ``OwnershipLease`` has changed.
-        case authority(OwnershipLease.Status)
+        case leaseStatus(OwnershipLease.Status)
         /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
         case answered(CallID, Response)
         /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.

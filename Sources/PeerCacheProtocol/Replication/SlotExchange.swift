@@ -11,13 +11,14 @@ package struct SlotExchange {
         let name: [UInt8]
         let copies: Int
         /// The quorum scheme, or `nil` for a primary-backup cache.
-        let scheme: QuorumScheme?
+        let quorumSizes: QuorumSizes?
         let isReloadable: Bool
         let secret: HashSecret
 
-        package init(index: CacheIndex, name: [UInt8], copies: Int, scheme: QuorumScheme? = nil, isReloadable: Bool, secret: HashSecret) {
+        package init(index: CacheIndex, name: [UInt8], copies: Int, quorumSizes: QuorumSizes? = nil, isReloadable: Bool, secret: HashSecret)
+        {
             (self.index, self.name, self.copies) = (index, name, copies)
-            (self.scheme, self.isReloadable, self.secret) = (scheme, isReloadable, secret)
+            (self.quorumSizes, self.isReloadable, self.secret) = (quorumSizes, isReloadable, secret)
         }
     }
 
@@ -77,17 +78,17 @@ package struct SlotExchange {
     }
 
     /// Applies a batch to the strict caches of one scheme. Returns `nil` if it is malformed.
-    package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, scheme: QuorumScheme) -> TransferBatchResult? {
-        try? store.merge(batch, request: request, isPossiblyStale: true, context(scheme))
+    package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, quorumSizes: QuorumSizes) -> TransferBatchResult? {
+        try? store.merge(batch, request: request, isPossiblyStale: true, context(quorumSizes))
     }
 
     /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its scheme.
-    private func context(_ scheme: QuorumScheme?, isRepair: Bool = false) -> BatchContext {
+    private func context(_ scheme: QuorumSizes?, isRepair: Bool = false) -> BatchContext {
         BatchContext(
             cache: { byName[Array($0)] },
-            isReplica: { cache, slot in (isRepair || byIndex[cache]?.scheme == scheme) && isReplica(ownIndex, cache, slot) },
-            isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.scheme == scheme } ?? false },
-            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, dropsUnknown: scheme != nil)
+            isReplica: { cache, slot in (isRepair || byIndex[cache]?.quorumSizes == scheme) && isReplica(ownIndex, cache, slot) },
+            isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.quorumSizes == scheme } ?? false },
+            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, evictsUnknownCaches: scheme != nil)
     }
 
     // MARK: Anti-entropy

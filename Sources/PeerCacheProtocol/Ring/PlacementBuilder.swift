@@ -40,8 +40,8 @@ struct PlacementBuilder: ~Copyable {
     /// The number of slots that each peer has at the current rank.
     private let loads: UnsafeMutableBufferPointer<Int>
     /// The number of peers that have room at the current rank, per zone and in total.
-    private let openInZone: UnsafeMutableBufferPointer<Int>
-    private var open = 0
+    private let peersWithRoomByZone: UnsafeMutableBufferPointer<Int>
+    private var peersWithRoom = 0
     /// The position of the search in ``makeRoom(_:_:)``, and how many more slots it may examine at the current rank.
     private var swapCursor = 0
     private var swapBudget = 0
@@ -75,28 +75,28 @@ struct PlacementBuilder: ~Copyable {
         preferences = SlotPreferences(peers: peers.map { (members[Int($0.member)].id, $0.weight) })
         assignments = .allocate(repeating: 0, count: Slot.count * self.ranks)
         loads = .allocate(repeating: 0, count: peers.count)
-        openInZone = .allocate(repeating: 0, count: zoneCount)
+        peersWithRoomByZone = .allocate(repeating: 0, count: zoneCount)
     }
 
     deinit {
         peers.deallocate()
         assignments.deallocate()
         loads.deallocate()
-        openInZone.deallocate()
+        peersWithRoomByZone.deallocate()
     }
 
     mutating func run() {
         for rank in 0..<ranks {
             loads.update(repeating: 0)
-            openInZone.update(repeating: 0)
-            for peer in peers { openInZone[peer.zone] += 1 }
-            open = peers.count
+            peersWithRoomByZone.update(repeating: 0)
+            for peer in peers { peersWithRoomByZone[peer.zone] += 1 }
+            peersWithRoom = peers.count
             swapCursor = 0
             swapBudget = Self.maxSwapBudget
             for slot in 0..<Slot.count {
                 let peer = choose(slot, rank)
                 assignments[slot * ranks + rank] = UInt16(truncatingIfNeeded: peer)
-                take(peer)
+                addLoad(peer)
             }
         }
         table = ContiguousArray(unsafeUninitializedCapacity: assignments.count) { table, count in
@@ -107,11 +107,11 @@ struct PlacementBuilder: ~Copyable {
 
     private func hasRoom(_ peer: Int) -> Bool { loads[peer] < peers[peer].slotsMax }
 
-    private mutating func take(_ peer: Int) {
+    private mutating func addLoad(_ peer: Int) {
         loads[peer] += 1
         guard loads[peer] == peers[peer].slotsMax else { return }
-        open -= 1
-        openInZone[peers[peer].zone] -= 1
+        peersWithRoom -= 1
+        peersWithRoomByZone[peers[peer].zone] -= 1
     }
 
     /// Whether a peer is eligible for this rank, given the peers at the slot's lower ranks.
@@ -151,11 +151,11 @@ struct PlacementBuilder: ~Copyable {
 
     /// Whether any eligible peer has room. This avoids searching all peers when unequal zones or weights have filled the eligible ones.
     private func hasEligiblePeerWithRoom(_ slot: Int, _ rank: Int) -> Bool {
-        var eligibleCount = open
+        var eligibleCount = peersWithRoom
         let start = slot * ranks
         for position in start..<start + rank {
             let replica = Int(assignments[position])
-            eligibleCount -= rank < zoneCount ? openInZone[peers[replica].zone] : (hasRoom(replica) ? 1 : 0)
+            eligibleCount -= rank < zoneCount ? peersWithRoomByZone[peers[replica].zone] : (hasRoom(replica) ? 1 : 0)
         }
         return eligibleCount > 0
     }
@@ -175,7 +175,7 @@ struct PlacementBuilder: ~Copyable {
     /// that no rank depends on a higher rank.
     private mutating func makeRoom(_ slot: Int, _ rank: Int) -> Int? {
         // At the last rank, each slot has only one candidate left, so no swap is possible.
-        guard open > 0, rank > 0, rank < peers.count - 1 else { return nil }
+        guard peersWithRoom > 0, rank > 0, rank < peers.count - 1 else { return nil }
         // Resume where the last search ended, because the slots that were rejected then are most likely still unusable.
         for _ in 0..<min(slot, swapBudget) {
             swapBudget -= 1
@@ -183,10 +183,10 @@ struct PlacementBuilder: ~Copyable {
             let peer = Int(assignments[swapCursor * ranks + rank])
             guard isEligible(peer, slot, rank), let substitute = nearestWithRoom(swapCursor, rank) else { continue }
             assignments[swapCursor * ranks + rank] = UInt16(truncatingIfNeeded: substitute)
-            take(substitute)
+            addLoad(substitute)
             loads[peer] -= 1
-            open += 1
-            openInZone[peers[peer].zone] += 1
+            peersWithRoom += 1
+            peersWithRoomByZone[peers[peer].zone] += 1
             return peer
         }
         swapBudget = 0

@@ -9,10 +9,10 @@ package final class BumpArena {
         var current: UnsafeMutableRawPointer
         var currentBytes: Int
         var offset = 0
-        var taken = 0
+        var allocatedBytes = 0
         var cap = 0
         /// The additional blocks that were allocated for the current frame.
-        var extra: [UnsafeMutableRawPointer] = []
+        var extraBlocks: [UnsafeMutableRawPointer] = []
     }
 
     private static let blockBytes = 64 * 1024
@@ -44,21 +44,21 @@ package final class BumpArena {
     }
 
     /// The number of bytes allocated since the last reset.
-    package var taken: Int { state.pointee.taken }
+    package var allocatedBytes: Int { state.pointee.allocatedBytes }
 
     /// Frees all allocations, and sets the cap for the next frame.
     package func reset(cap: Int) {
         releaseExtraBlocks()
         state.pointee.offset = 0
-        state.pointee.taken = 0
+        state.pointee.allocatedBytes = 0
         state.pointee.cap = cap
     }
 
     /// Call this after handling a frame, so that an idle connection does not retain the memory of its last frame.
     package func releaseExtraBlocks() {
-        guard !state.pointee.extra.isEmpty else { return }
-        for block in state.pointee.extra { block.deallocate() }
-        state.pointee.extra.removeAll()
+        guard !state.pointee.extraBlocks.isEmpty else { return }
+        for block in state.pointee.extraBlocks { block.deallocate() }
+        state.pointee.extraBlocks.removeAll()
         state.pointee.current = first
         state.pointee.currentBytes = Self.blockBytes
         // Make every allocation fail until the next reset.
@@ -77,12 +77,12 @@ package final class BumpArena {
     private static func allocate(_ data: UnsafeMutableRawPointer?, _ count: Int) -> UnsafeMutableRawPointer? {
         guard let state = data?.assumingMemoryBound(to: State.self), count >= 0, count <= state.pointee.cap else { return nil }
         let rounded = (max(count, 1) + alignment - 1) & ~(alignment - 1)
-        guard rounded <= state.pointee.cap - state.pointee.taken else { return nil }
-        state.pointee.taken += rounded
+        guard rounded <= state.pointee.cap - state.pointee.allocatedBytes else { return nil }
+        state.pointee.allocatedBytes += rounded
         if rounded > state.pointee.currentBytes - state.pointee.offset {
             let bytes = max(rounded, blockBytes)
             let block = UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: alignment)
-            state.pointee.extra.append(block)
+            state.pointee.extraBlocks.append(block)
             state.pointee.current = block
             state.pointee.currentBytes = bytes
             state.pointee.offset = 0

@@ -66,5 +66,5 @@ package enum LegacyTags {
 
 extension MemberRecord {
     /// Whether the peer needs ``LegacyTags``.
-    package var hasLegacyTags: Bool { versionHigh < Self.exactTags }
+    package var hasLegacyTags: Bool { versionHigh < Self.exactTagsVersion }
 }

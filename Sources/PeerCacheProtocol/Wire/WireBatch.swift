@@ -51,8 +51,8 @@ package struct BatchBuilder: ~Copyable {
     private(set) var bytes: [UInt8] = []
     private(set) var hasWatermarks = false
     private var entryCount = 0
-    private var names: [[UInt8]] = []
-    private var indices: [UInt16: UInt32] = [:]
+    private var cacheNames: [[UInt8]] = []
+    private var cachePositions: [UInt16: UInt32] = [:]
     /// The entries of the current bucket. They point into ``arena``, where they take ``entryBytes``.
     private var entries: [Peercache__Entry] = []
     private var entryBytes = 0
@@ -93,10 +93,10 @@ package struct BatchBuilder: ~Copyable {
     private mutating func makeEntry(_ cache: CacheIndex, _ stamp: Stamp, name: () -> [UInt8]) -> Peercache__Entry {
         var entry = empty(peercache__entry__init)
         (entry.stamp_clock, entry.stamp_origin) = (stamp.clock, stamp.origin)
-        entry.cache = indices[cache.value] ?? UInt32(names.count)
-        if entry.cache == names.count {
-            indices[cache.value] = entry.cache
-            names.append(name())
+        entry.cache = cachePositions[cache.value] ?? UInt32(cacheNames.count)
+        if entry.cache == cacheNames.count {
+            cachePositions[cache.value] = entry.cache
+            cacheNames.append(name())
         }
         return entry
     }
@@ -129,9 +129,9 @@ package struct BatchBuilder: ~Copyable {
     ///   - watermarks: The caches' own watermarks, which limit those of the buckets.
     package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
-        let head = PayloadEncoder.packed(peercache__page__init) { [names] page, arena in
+        let head = PayloadEncoder.packed(peercache__page__init) { [cacheNames] page, arena in
             (page.slots, page.next) = (UInt32(slots), UInt32(next))
-            (page.n_caches, page.caches) = arena.repeated(names.map { arena.data($0) })
+            (page.n_caches, page.caches) = arena.repeated(cacheNames.map { arena.data($0) })
             (page.n_watermarks, page.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
         }
         return head + bytes

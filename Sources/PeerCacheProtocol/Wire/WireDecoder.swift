@@ -16,7 +16,7 @@ package final class WireDecoder {
     package static func arenaCap(frameBytes count: Int) -> Int { min(256 * 1024 + 16 * count, 4 * 1024 * 1024) }
 
     /// The number of bytes that were allocated for the last frame.
-    package var arenaBytesTaken: Int { arena.taken }
+    package var arenaBytesAllocated: Int { arena.allocatedBytes }
 
     /// Returns a frame's clock reading without decoding the rest, or `nil` if the frame does not begin with one.
     package static func clock(of frame: UnsafeRawBufferPointer) -> UInt64? {
@@ -110,7 +110,7 @@ package final class WireDecoder {
         request.chunkedBytes = message.chunked
         request.lease = message.lease == 0 && kind == .fill ? message.placement : message.lease
         request.placement = request.lease == 0 ? message.placement : 0
-        request.scheme = message.scheme
+        request.quorumCode = message.scheme
         request.expectedStamp = Stamp(clock: message.guard_clock, origin: message.guard_origin)
         if message.trace.len <= WireLimits.traceBytesMax { request.trace = UnsafeRawBufferPointer(message.trace) }
         request.tags = try tags(message.tags)

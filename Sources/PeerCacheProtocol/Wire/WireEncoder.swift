@@ -41,7 +41,7 @@ package enum WireEncoder {
         message.lease = request.lease
         // Older peers that lack the `lease` field read the lease from `placement`.
         message.placement = request.lease == 0 ? request.placement : request.lease
-        message.scheme = request.scheme
+        message.scheme = request.quorumCode
         message.trace = .init(request.trace)
         message.guard_clock = request.expectedStamp.clock
         message.guard_origin = request.expectedStamp.origin
@@ -103,7 +103,7 @@ package enum WireEncoder {
     package static func cancel(id: UInt64, append: Append) { varint(field: 8, id, append) }
 
     /// Acknowledges received chunks. Multiple acknowledgements in one frame are added up.
-    package static func taken(chunks: Int, append: Append) { varint(field: 10, UInt64(UInt32(clamping: chunks)), append) }
+    package static func acknowledge(chunks: Int, append: Append) { varint(field: 10, UInt64(UInt32(clamping: chunks)), append) }
 
     package static func invalidation(_ invalidation: WireInvalidation, append: Append) {
         var message = empty(peercache__invalidation__init)

@@ -81,11 +81,11 @@ extension WireDecoder {
         let words = UnsafeBufferPointer(start: message.words, count: message.n_words)
         switch message.kind {
         case 2: return .sync(try elements(message.members, message.n_members).map { raw throws(WireError) in try Member(raw) })
-        case 3: return .ping(sequence: message.sequence, placement: message.digest, updates: try claims(message))
-        case 4: return .ack(sequence: message.sequence, placement: message.digest, updates: try claims(message))
-        case 5: return .nack(sequence: message.sequence, updates: try claims(message))
-        case 6: return .relay(sequence: message.sequence, target: id, updates: try claims(message))
-        case 7: return .updates(placement: message.digest, try claims(message))
+        case 3: return .ping(sequence: message.sequence, placement: message.digest, updates: try updates(message))
+        case 4: return .ack(sequence: message.sequence, placement: message.digest, updates: try updates(message))
+        case 5: return .nack(sequence: message.sequence, updates: try updates(message))
+        case 6: return .relay(sequence: message.sequence, target: id, updates: try updates(message))
+        case 7: return .updates(placement: message.digest, try updates(message))
         case 8:
             // Ignore an unknown step from a newer version.
             guard let step = message.step.checkedDecrement.flatMap(Accusation.Step.init(rawValue:)) else { return nil }
@@ -106,7 +106,7 @@ extension WireDecoder {
         }
     }
 
-    private static func claims(_ message: Peercache__Gossip) throws(WireError) -> [MemberUpdate] {
+    private static func updates(_ message: Peercache__Gossip) throws(WireError) -> [MemberUpdate] {
         try elements(message.members, message.n_members).map { raw throws(WireError) in try MemberUpdate(raw) }
     }
 

@@ -4,7 +4,7 @@ package import PeerCacheCore
 package import PeerCacheStore
 
 extension PayloadEncoder {
-    package static func seal(_ seal: Seal, _ scheme: QuorumScheme) -> [UInt8] {
+    package static func seal(_ seal: Seal, _ scheme: QuorumSizes) -> [UInt8] {
         packed(peercache__seal__init) { message, arena in
             (message.copies, message.read_from, message.acked_by) = (UInt32(scheme.copies), UInt32(scheme.readFrom), UInt32(scheme.ackedBy))
             message.query = seal.isQuery ? 1 : 0
@@ -32,8 +32,8 @@ extension PayloadEncoder {
         var message = empty(peercache__open_list__init)
         (message.entered, message.since) = (open.list.adoptedAt, open.list.since)
         (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap { [$0.high, $0.low] })
-        (message.n_voted, message.voted) = arena.repeated(open.list.voted)
-        (message.n_closers, message.closers) = arena.repeated(open.list.closers)
+        (message.n_voted, message.voted) = arena.repeated(open.list.votedPlacements)
+        (message.n_closers, message.closers) = arena.repeated(open.list.closingPlacements)
         (message.n_voted_at, message.voted_at) = arena.repeated(open.list.votedAt)
         (message.n_slots, message.slots) = arena.repeated(open.slots.map { UInt32($0.index) })
         return message
@@ -44,10 +44,10 @@ extension PayloadDecoder {
     /// The maximum number of voter lists per message.
     private static let listsMax = 4_096
 
-    package static func seal(_ bytes: UnsafeRawBufferPointer, placement: UInt64) throws(WireError) -> (Seal, QuorumScheme) {
+    package static func seal(_ bytes: UnsafeRawBufferPointer, placement: UInt64) throws(WireError) -> (Seal, QuorumSizes) {
         try unpack(bytes, peercache__seal__init) { message throws(WireError) in
             let (copies, readFrom, ackedBy) = (Int(message.copies), Int(message.read_from), Int(message.acked_by))
-            guard let scheme = QuorumScheme(copies: copies, readFrom: readFrom, ackedBy: ackedBy) else { throw .undecodable }
+            guard let scheme = QuorumSizes(copies: copies, readFrom: readFrom, ackedBy: ackedBy) else { throw .undecodable }
             let lists = try lists(message.lists, message.n_lists)
             let slots = try slots(message.slots)
             guard slots.count <= Seal.slotsMax else { throw .tooManyItems }
@@ -87,9 +87,9 @@ extension PayloadDecoder {
             guard Set(voters).count == voters.count, Set(voted).count == voted.count else { throw .undecodable }
             let slots = try all(raw.slots, raw.n_slots) { Slot(index: $0) }
             let list = VoterList(
-                voters: voters, since: raw.since, adoptedAt: raw.entered, voted: voted,
+                voters: voters, since: raw.since, adoptedAt: raw.entered, votedPlacements: voted,
                 votedAt: Array(UnsafeBufferPointer(start: raw.voted_at, count: raw.n_voted_at)),
-                closers: Array(UnsafeBufferPointer(start: raw.closers, count: raw.n_closers)))
+                closingPlacements: Array(UnsafeBufferPointer(start: raw.closers, count: raw.n_closers)))
             return OpenList(list: list, slots: slots)
         }
     }

@@ -245,13 +245,13 @@ package struct WireRequest {
     }
     /// For `setMany`, the jitter that shortens each value's time to live. It shares the `placement` field.
     package var jitter: Jitter {
-        get { Jitter(share: placement) }
-        set { placement = newValue.share }
+        get { Jitter(scaledFraction: placement) }
+        set { placement = newValue.scaledFraction }
     }
     /// For `fill`, the lease under which the caller loaded the key.
     package var lease: UInt64 = 0
-    /// The N, R and W of a strict cache (``QuorumScheme/code``), or zero for other caches.
-    package var scheme: UInt32 = 0
+    /// The N, R and W of a strict cache (``QuorumSizes/code``), or zero for other caches.
+    package var quorumCode: UInt32 = 0
     /// The caller's trace context, as a sequence of null-terminated names and values.
     package var trace = UnsafeRawBufferPointer(start: nil, count: 0)
     /// The value's tags (``ValueTags/bytes``). If there are any, the request has a value even if the `tombstone` flag is set.

@@ -48,7 +48,7 @@ struct MeasuredCall {
     func end(_ result: Result<PeerResponse, PeerCallError>, _ durations: StripedHistograms<CallKind>) {
         let duration = ClusterClock.monotonicNanoseconds &- startedAt
         durations.record(CallKind(kind), nanoseconds: duration)
-        connection.traffic.called(nanoseconds: duration)
+        connection.traffic.recordCall(nanoseconds: duration)
         #if Tracing
         guard let span else { return }
         span.describe("\(kind)", cache: cache)

@@ -100,14 +100,14 @@ extension Request {
         case .status: wire.kind = .status
         case .compareEverywhere(let stamp, let placement): (wire.kind, wire.stamp, wire.placement) = (.everywhere, stamp, placement)
         case .quorumRead(let scheme, let placement, let value):
-            (wire.kind, wire.scheme, wire.placement) = (.read, scheme?.code ?? 0, placement)
+            (wire.kind, wire.quorumCode, wire.placement) = (.read, scheme?.code ?? 0, placement)
             set(RequestFlags.value.union(.tags), if: value != .none)
             set(.small, if: value == .ifSmall)
         case .quorumStore(let scheme, let placement, let stamp):
-            (wire.kind, wire.scheme, wire.placement, wire.stamp) = (.store, scheme?.code ?? 0, placement, stamp)
+            (wire.kind, wire.quorumCode, wire.placement, wire.stamp) = (.store, scheme?.code ?? 0, placement, stamp)
         case .seal(let placement): (wire.kind, wire.placement) = (.seal, placement)
         case .lock(let token, let wait, let isReadOnly, let wantsValues, let scheme):
-            (wire.kind, wire.updateLock, wire.ttlMilliseconds, wire.scheme) = (.lock, token, wait, scheme?.code ?? 0)
+            (wire.kind, wire.updateLock, wire.ttlMilliseconds, wire.quorumCode) = (.lock, token, wait, scheme?.code ?? 0)
             set(.readOnly, if: isReadOnly)
             set(.value, if: wantsValues)
         case .unlock(let token): (wire.kind, wire.updateLock) = (.unlock, token)
@@ -124,7 +124,7 @@ extension Request {
         // Observers do not receive invalidations, so they must not keep near-cache entries.
         let usesNear = has(.near) && role == .peer
         var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.fromRegion)) }
-        var scheme: QuorumScheme? { QuorumScheme(code: wire.scheme) }
+        var scheme: QuorumSizes? { QuorumSizes(code: wire.quorumCode) }
         self =
             switch wire.kind {
             case .get where has(.fallback) && has(.transfer): .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
@@ -167,7 +167,7 @@ extension Request {
             case .lock:
                 .lock(
                     token: wire.updateLock, waitMilliseconds: wire.ttlMilliseconds ?? 0, isReadOnly: has(.readOnly),
-                    wantsValues: has(.value), scheme: scheme)
+                    wantsValues: has(.value), quorumSizes: scheme)
             case .unlock: .unlock(token: wire.updateLock)
             case .validate: .validate(since: wire.expectedStamp)
             case .outdate: .invalidateFromRegion(digest: wire.digest, expected: wire.expectedStamp)

@@ -12,16 +12,18 @@ extension Response {
         }
         self =
             switch (wire.status, kind) {
-            case (.ok, .get), (.ok, .read), (.ok, .fill): .value(found, nearNumber: wire.near, miss: wire.miss)
-            case (.ok, .getMany): .values(wire.value, nearNumber: wire.near)
-            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .change): .written(wire.stamp, nearNumber: wire.near)
+            case (.ok, .get), (.ok, .read), (.ok, .fill): .value(found, nearNumber: wire.invalidationNumber, miss: wire.miss)
+            case (.ok, .getMany): .values(wire.value, nearNumber: wire.invalidationNumber)
+            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .change): .written(wire.stamp, nearNumber: wire.invalidationNumber)
             case (.ok, .setMany): .writtenMany(skipped: wire.value, firstStamp: wire.stamp)
-            case (.ok, .look): .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.near))
-            case (.absent, .look): .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.near))
+            case (.ok, .look):
+                .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
+            case (.absent, .look):
+                .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
             case (.ok, .inspect): .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
             case (.absent, .inspect): .inspected(.missing(wire.miss, millisecondsAgo: wire.ttlMilliseconds, removal: wire.stamp))
-            case (.ok, .readClock): .clock(copiedThrough: wire.copiedThrough)
-            case (.ok, .outdate): .invalidated(known: wire.stamp, mayConflict: wire.near != 0)
+            case (.ok, .readClock): .clock(replicatedThrough: wire.replicatedThrough)
+            case (.ok, .outdate): .invalidated(known: wire.stamp, mayConflict: wire.invalidationNumber != 0)
             case (.ok, .everywhere): .everywhere(wire.value, wire.stamp, schema: wire.sourceVersion)
             case (.ok, .keys), (.ok, .claim), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock): .body(wire.value)
             case (.absent, .read): .vote(.init(latestKnownStamp: wire.stamp, hasEntry: false))
@@ -99,7 +101,7 @@ package struct Reply: Sendable {
         guard hasRoom || !isLarge else {
             return connection.reserve(for: byteCount, request: id, isRetainedByQueue: true) {
                 send(response, hasRoom: true)
-                connection.releaseReservation(room: byteCount)
+                connection.releaseReservation(bytes: byteCount)
             }
         }
         tags.bytes.withUnsafeBytes { tags in

@@ -10,8 +10,8 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
         // This is safe because the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
         @usableFromInline nonisolated(unsafe) let words: UnsafeMutablePointer<Atomic<UInt64>>
 
-        init(names: Int) {
-            stride = (names + 15) / 16 * 16  // Round up to pairs of cache lines, because prefetchers fetch two at once.
+        init(counterCount: Int) {
+            stride = (counterCount + 15) / 16 * 16  // Round up to pairs of cache lines, because prefetchers fetch two at once.
             let count = stride * Self.stripes
             let raw = UnsafeMutableRawPointer.allocate(byteCount: count * 8, alignment: 128)
             words = raw.bindMemory(to: Atomic<UInt64>.self, capacity: count)
@@ -24,7 +24,7 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
         @inlinable
         package func add(_ name: Name, _ count: UInt64) -> UInt64 { add(at: name.rawValue, count) }
 
-        /// Like ``add(_:_:)``, but addresses the counter by its index, which must be less than the `names` passed to the initializer.
+        /// Like ``add(_:_:)``, but addresses the counter by its index, which must be less than the `counterCount` passed to the initializer.
         @discardableResult
         @inline(__always)
         @inlinable
@@ -45,7 +45,7 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
             UnsafeMutableRawPointer(words).deallocate()
         }
     }
-    @usableFromInline package let storage = Storage(names: Name.allCases.count)
+    @usableFromInline package let storage = Storage(counterCount: Name.allCases.count)
 
     package init() {}
 

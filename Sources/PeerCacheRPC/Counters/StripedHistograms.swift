@@ -8,7 +8,7 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     package init(_ buckets: DurationBuckets) {
         self.buckets = buckets
         width = buckets.labels.count + 1
-        storage = StripedCounters<Series>.Storage(names: width * Series.allCases.count)
+        storage = StripedCounters<Series>.Storage(counterCount: width * Series.allCases.count)
     }
 
     /// Records a duration. This costs two atomic additions and takes no lock.

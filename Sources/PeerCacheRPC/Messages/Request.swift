@@ -71,13 +71,13 @@ package enum Request: Sendable {
     /// Sends the stamp of the sender's `Everywhere` value for comparison. Returns `everywhere`.
     case compareEverywhere(Stamp, placement: UInt64)
     /// Reads a voter's state for a key. Returns `value` or `vote`. The scheme is `nil` if the sender sent an invalid one.
-    case quorumRead(QuorumScheme?, placement: UInt64, value: WantedValue)
+    case quorumRead(QuorumSizes?, placement: UInt64, value: WantedValue)
     /// Stores the content at a voter. Returns `applied`.
-    case quorumStore(QuorumScheme?, placement: UInt64, Stamp)
+    case quorumStore(QuorumSizes?, placement: UInt64, Stamp)
     /// Fences a voter, so that it stops voting under its earlier placements. ``PayloadEncoder`` encodes the bodies.
     case seal(placement: UInt64)
     /// Locks and reads the ``WireKeys`` of the body for a transaction. With the token 0, it only reads them.
-    case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, scheme: QuorumScheme? = nil)
+    case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, quorumSizes: QuorumSizes? = nil)
     /// Releases a transaction's locks on the ``WireKeys`` of the body.
     case unlock(token: UInt64)
     /// Returns `ok` if none of the ``WireKeys`` of the body is locked for writing or has been written since the stamp.

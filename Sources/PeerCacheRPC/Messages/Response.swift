@@ -24,7 +24,7 @@ package enum Response: Sendable {
     /// The result of applying an already stamped write at a replica or voter.
     case applied(ResponseStatus, Stamp = .zero)
     /// All writes of the receiver up to this clock reading have been replicated.
-    case clock(copiedThrough: UInt64)
+    case clock(replicatedThrough: UInt64)
     case vote(QuorumRead.Response)
     /// - Parameter mayConflict: Whether the key may also have been written in the receiver's region.
     case invalidated(known: Stamp, mayConflict: Bool)

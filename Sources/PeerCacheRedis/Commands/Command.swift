@@ -102,7 +102,7 @@ struct CommandTable: Sendable {
 
     private static func bucketIndex(_ name: UnsafeRawBufferPointer) -> Int {
         var hash = UInt32(2_166_136_261)
-        for byte in name { hash = (hash ^ UInt32(Arguments.upper(byte))) &* 16_777_619 }
+        for byte in name { hash = (hash ^ UInt32(Arguments.uppercased(byte))) &* 16_777_619 }
         return Int((hash >> 16) ^ hash) & 255
     }
 
@@ -111,7 +111,7 @@ struct CommandTable: Sendable {
         var bucket = Self.bucketIndex(name)
         while buckets[bucket] != 0 {
             let command = commands[Int(buckets[bucket]) - 1], known = command.nameBytes
-            if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.upper(name[$0]) }) { return command }
+            if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.uppercased(name[$0]) }) { return command }
             bucket = (bucket + 1) & 255
         }
         return nil

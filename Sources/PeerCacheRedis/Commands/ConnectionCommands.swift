@@ -99,10 +99,10 @@ extension Command {
             } else {
                 throw CommandError("ERR Unrecognized option '\(arguments.text(2))'")
             }
-        case ("INFO", 2): return .text(session.line + "\n")
+        case ("INFO", 2): return .text(session.infoLine + "\n")
         case ("LIST", 2...):
             server.recordSession(session)
-            return .text(server.clients.withLock { $0.values.sorted { $0.id < $1.id } }.map { $0.line + "\n" }.joined())
+            return .text(server.clients.withLock { $0.values.sorted { $0.id < $1.id } }.map { $0.infoLine + "\n" }.joined())
         case ("NO-EVICT", 3), ("NO-TOUCH", 3), ("CAPA", 3...): break
         case ("TRACKING", _), ("CACHING", _), ("TRACKINGINFO", _), ("GETREDIR", _):
             throw CommandError("NOTSUPPORTED PeerCache does not support client tracking")

@@ -25,8 +25,8 @@ extension Command {
     ]
 
     /// Infers the collection type from the first letter of the command name, because sets and sorted sets reuse the hash commands.
-    private static func kind(_ arguments: Arguments) -> CollectionValue {
-        switch arguments.withBytes(0, { Arguments.upper($0[0]) }) {
+    private static func kind(_ arguments: Arguments) -> CollectionType {
+        switch arguments.withBytes(0, { Arguments.uppercased($0[0]) }) {
         case UInt8(ascii: "S"): .set
         case UInt8(ascii: "Z"): .zset
         default: .hash
@@ -110,7 +110,7 @@ extension Command {
             guard let old = old.map({ $0.withUnsafeReadableBytes { Arguments.integer($0) } }) ?? 0 else {
                 throw CommandError("ERR hash value is not an integer")
             }
-            let sum = try Decimals.sum(old, number)
+            let sum = try CheckedArithmetic.sum(old, number)
             return (ByteBuffer(string: String(sum)), .integer(sum))
         }
     }
@@ -118,10 +118,10 @@ extension Command {
     private static func hincrbyfloat(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let increment = arguments.text(3)
         if let number = Double(increment), !number.isFinite { throw CommandError("ERR value is NaN or Infinity") }
-        _ = try Decimals.sum("0", increment)
+        _ = try CheckedArithmetic.sum("0", increment)
         return changeField(arguments) { old throws(CommandError) in
             do throws(CommandError) {
-                let sum = try Decimals.sum(old.map { String(buffer: $0) } ?? "0", increment)
+                let sum = try CheckedArithmetic.sum(old.map { String(buffer: $0) } ?? "0", increment)
                 return (ByteBuffer(string: sum), .string(sum))
             } catch { throw error == .notDecimal ? CommandError("ERR hash value is not a float") : error }
         }
@@ -159,14 +159,14 @@ extension KeyOperation {
     static func fields(_ names: [ByteBuffer]) -> KeyOperation {
         .read { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)
-            if names.count > 8 { hash.index() }
+            if names.count > 8 { hash.buildIndex() }
             return .list(names.map { .value(hash[$0]) })
         }
     }
 
     /// Sets fields of a hash and keeps its expiry. `reply` receives the number of fields that were added.
     static func setFields(
-        _ fields: [(ByteBuffer, ByteBuffer)], of kind: CollectionValue = .hash, _ reply: @escaping @Sendable (Int) -> Reply
+        _ fields: [(ByteBuffer, ByteBuffer)], of kind: CollectionType = .hash, _ reply: @escaping @Sendable (Int) -> Reply
     ) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value, kind), added = 0

@@ -76,7 +76,7 @@ extension Command {
         switch (arguments.text(1).uppercased(), arguments.count) {
         case ("ENCODING", 3):
             return inspectValue(arguments, session) { value in
-                if let kind = CollectionValue(of: value) {
+                if let kind = CollectionType(of: value) {
                     return .string(kind == .list ? "quicklist" : kind == .zset ? "skiplist" : "hashtable")
                 }
                 if value.withUnsafeReadableBytes({ Arguments.integer($0) }) != nil { return .string("int") }
@@ -110,7 +110,7 @@ extension Command {
     }
 
     private static func type(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        KeyPlan.read(arguments.array(1)) { .status($0.value.map(CollectionValue.type) ?? "none") }
+        KeyPlan.read(arguments.array(1)) { .status($0.value.map(CollectionType.type) ?? "none") }
     }
 
     // MARK: Expiry

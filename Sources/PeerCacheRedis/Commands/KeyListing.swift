@@ -28,7 +28,7 @@ enum KeyListing {
         var matching: [[UInt8]] = []
         for first in stride(from: 0, to: keys.count, by: typeLookupBatchSize) {
             let batch = Array(keys[first..<min(first + typeLookupBatchSize, keys.count)])
-            for (key, value) in zip(batch, try await store.getMany(batch)) where value.map(CollectionValue.type) == type {
+            for (key, value) in zip(batch, try await store.getMany(batch)) where value.map(CollectionType.type) == type {
                 matching.append(key)
             }
         }

@@ -19,24 +19,26 @@ extension Command {
     ]
 
     private static func read(_ arguments: Arguments, _ body: @escaping @Sendable ([ByteBuffer]) -> Reply) -> KeyPlan {
-        KeyPlan.read(arguments.array(1)) { state throws(CommandError) in body(try CollectionValue.list.elements(of: state.value)) }
+        KeyPlan.read(arguments.array(1)) { state throws(CommandError) in body(try CollectionType.list.elements(of: state.value)) }
     }
 
     /// Returns a plan that modifies a list. The list is only written if `body` changes the number of elements.
     private static func change(_ key: [UInt8], _ body: @escaping @Sendable (inout [ByteBuffer]) -> Reply) -> KeyPlan {
         KeyPlan.change(key) { state throws(CommandError) -> Reply in
-            var list = try CollectionValue.list.elements(of: state.value)
+            var list = try CollectionType.list.elements(of: state.value)
             let count = list.count, reply = body(&list)
             if list.isEmpty, count > 0 {
                 state.remove()
             } else if list.count != count {
-                try state.replace(CollectionValue.list.value(of: list), .list)
+                try state.replace(CollectionType.list.value(of: list), .list)
             }
             return reply
         }
     }
 
-    private static func isLeft(_ arguments: Arguments) -> Bool { arguments.withBytes(0) { Arguments.upper($0[0]) == UInt8(ascii: "L") } }
+    private static func isLeft(_ arguments: Arguments) -> Bool {
+        arguments.withBytes(0) { Arguments.uppercased($0[0]) == UInt8(ascii: "L") }
+    }
 
     private static func push(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let elements = (2..<arguments.count).map { arguments.buffer($0) }, isLeft = isLeft(arguments)

@@ -74,7 +74,7 @@ extension Command {
         }
         return change(arguments) { [members, options] set throws(CommandError) in
             var added: Int64 = 0, changed: Int64 = 0, last = Reply.null
-            if members.count > 8 { set.index() }
+            if members.count > 8 { set.buildIndex() }
             for (member, number) in members {
                 let old = set[member].map(Score.of), score = options.contains("INCR") ? (old ?? 0) + number : number
                 if score.isNaN { throw CommandError("ERR resulting score is not a number (NaN)") }
@@ -133,7 +133,7 @@ private struct SortedRange: Sendable {
     private var isReversed: Bool
     /// The score bounds, or nil if the range is by rank.
     private var scores: (low: Double, excludesLow: Bool, high: Double, excludesHigh: Bool)?
-    private var part: IndexRange?
+    private var ranks: IndexRange?
     private var offset = 0
     private var count = Int.max
     private(set) var hasScores = false
@@ -162,7 +162,7 @@ private struct SortedRange: Sendable {
             guard offset == 0, count == .max else {
                 throw CommandError("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
             }
-            part = try IndexRange(arguments)
+            ranks = try IndexRange(arguments)
             return
         }
         func bound(_ index: Int) throws(CommandError) -> (Double, Bool) {
@@ -189,7 +189,7 @@ private struct SortedRange: Sendable {
                 ? lhs.score < rhs.score : lhs.field.name.readableBytesView.lexicographicallyPrecedes(rhs.field.name.readableBytesView)
         }
         if isReversed { found.reverse() }
-        if let part { found = Array(found[part.of(found.count)]) }
+        if let ranks { found = Array(found[ranks.of(found.count)]) }
         return found.dropFirst(offset).prefix(count).map(\.field)
     }
 }

@@ -41,7 +41,7 @@ extension Command {
 
     /// Reads a value for `MGET`, which returns null instead of an error if the key holds a collection.
     private static let valueOrNull = KeyOperation.read { state throws(CommandError) -> Reply in
-        guard let value = state.value, CollectionValue(of: value) == nil else { return .null }
+        guard let value = state.value, CollectionType(of: value) == nil else { return .null }
         return .bytes(value)
     }
 
@@ -211,9 +211,9 @@ extension Command {
 
     private static func incrbyfloat(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let increment = arguments.text(2)
-        _ = try Decimals.sum("0", increment)
+        _ = try CheckedArithmetic.sum("0", increment)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
-            let sum = try Decimals.sum(try state.string().map { String(buffer: $0) } ?? "0", increment)
+            let sum = try CheckedArithmetic.sum(try state.string().map { String(buffer: $0) } ?? "0", increment)
             state.replace(ByteBuffer(string: sum))
             return .string(sum)
         }
@@ -221,7 +221,7 @@ extension Command {
 }
 
 /// Checked arithmetic for the increment commands.
-enum Decimals {
+enum CheckedArithmetic {
     static func sum(_ number: Int64, _ increment: Int64) throws(CommandError) -> Int64 {
         let (sum, isTooLarge) = number.addingReportingOverflow(increment)
         if isTooLarge { throw CommandError("ERR increment or decrement would overflow") }
@@ -252,7 +252,7 @@ extension KeyOperation {
     static func add(_ number: Int64) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
             let old = try state.string()?.parseInteger() ?? 0
-            let sum = try Decimals.sum(old, number)
+            let sum = try CheckedArithmetic.sum(old, number)
             state.replace(ByteBuffer(string: String(sum)))
             return .integer(sum)
         }

@@ -14,7 +14,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// No new command starts while the client's in-flight commands, or its queued replies, amount to this many bytes.
     private static let bytesMax = 1 << 20
     /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
-    private static let outputBytes = 64 << 10
+    private static let flushThreshold = 64 << 10
     /// The capacity of the largest output buffer that a connection keeps for reuse.
     private static let reusedBytesMax = 4 << 10
     /// The connection is closed if the client reads none of its pending replies for this long.
@@ -94,13 +94,13 @@ final class RedisHandler: ChannelInboundHandler {
         (isDraining, isClosed, blocked) = (true, true, nil)
         timeout?.cancel()
         input = ByteBuffer()
-        count(0)
+        updateInputBytes(0)
         context.fireChannelInactive()
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard event is ServerShutdownEvent else { return context.fireUserInboundEventTriggered(event) }
-        end(context)
+        startDraining(context)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
@@ -131,7 +131,7 @@ final class RedisHandler: ChannelInboundHandler {
         isProcessing = false
         // Drop the reference to the buffer so that the channel can reuse its memory for the next read.
         if input.readableBytes == 0 { input = ByteBuffer() }
-        read(context, isDraining || canStartCommand)
+        setAutoRead(context, isDraining || canStartCommand)
     }
 
     /// Parses and dispatches buffered commands. Returns whether it processed all of the input.
@@ -143,8 +143,8 @@ final class RedisHandler: ChannelInboundHandler {
                     return true
                 }
             } catch {
-                answer(.error("ERR Protocol error: \(error.reason)"))
-                end(context)
+                respond(.error("ERR Protocol error: \(error.reason)"))
+                startDraining(context)
                 return true
             }
             server.commands.wrappingAdd(1, ordering: .relaxed)
@@ -153,14 +153,14 @@ final class RedisHandler: ChannelInboundHandler {
             if session.isAuthenticated != wasAuthenticated {
                 parser.limits = session.isAuthenticated ? server.limits.parser : .unauthenticated
             }
-            if output.buffer.readableBytes >= Self.outputBytes { flush(context) }
+            if output.buffer.readableBytes >= Self.flushThreshold { flush(context) }
         }
         return false
     }
 
     private func perform(_ work: Work, _ context: ChannelHandlerContext) {
         switch work {
-        case .reply(let reply): answer(reply)
+        case .reply(let reply): respond(reply)
         case .keys(let plan, let database) where plan.steps.count > 1 && !plan.isRead:
             var command = AtomicCommand(plan, database: database)
             command.runWithoutLocks = { [server] in await server.runner(database).runWithoutLocks(plan) }
@@ -171,7 +171,7 @@ final class RedisHandler: ChannelInboundHandler {
             let runner = server.runner(database)
             if queue.isEmpty, runner.writeNow(plan, session.version, to: &output) { return }
             var progress = KeyRunner.Progress()
-            if let reply = runner.runNow(plan, &progress) { return answer(reply) }
+            if let reply = runner.runNow(plan, &progress) { return respond(reply) }
             let keyAccess = queue.isEmpty ? self.access(plan.steps, database) : access
             if let kind = plan.batchKind {
                 add(plan.steps[0], to: kind, database, keyAccess)
@@ -194,8 +194,8 @@ final class RedisHandler: ChannelInboundHandler {
             if changesSession { rollback = transaction.checkpoint }
             start(access, context) { [server] in await transaction.run(server) }
         case .close(let reply):
-            if let reply { answer(reply) }
-            end(context)
+            if let reply { respond(reply) }
+            startDraining(context)
         }
     }
 
@@ -222,7 +222,7 @@ final class RedisHandler: ChannelInboundHandler {
         return hasher.finalize()
     }
 
-    private func answer(_ reply: Reply) {
+    private func respond(_ reply: Reply) {
         if queue.isEmpty { output.write(reply, session.version) } else { queue.add(reply, session.version) }
     }
 
@@ -285,7 +285,7 @@ final class RedisHandler: ChannelInboundHandler {
     private func flush(_ context: ChannelHandlerContext) {
         while isWritable, let (reply, version) = queue.next() {
             output.write(reply, version)
-            if output.buffer.readableBytes >= Self.outputBytes { send(context) }
+            if output.buffer.readableBytes >= Self.flushThreshold { send(context) }
         }
         send(context)
         if isDraining, !isClosed, queue.isEmpty, blocked == nil { close(context) }
@@ -303,7 +303,7 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     /// Stops accepting commands, and closes the connection once the commands in flight have been answered.
-    private func end(_ context: ChannelHandlerContext) {
+    private func startDraining(_ context: ChannelHandlerContext) {
         guard !isDraining else { return }
         isDraining = true
         flush(context)
@@ -320,7 +320,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     // MARK: Reading
 
-    private func read(_ context: ChannelHandlerContext, _ mayRead: Bool) {
+    private func setAutoRead(_ context: ChannelHandlerContext, _ mayRead: Bool) {
         guard mayRead != isReading else { return }
         isReading = mayRead
         try? context.channel.syncOptions?.setOption(.autoRead, value: mayRead)
@@ -328,16 +328,16 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// Counts the bytes of a partially received command, and drops the command if all clients together exceed the server's input limit.
     private func countInput() throws(ProtocolError) {
-        count(parser.isWithinCommand ? input.readableBytes : 0)
+        updateInputBytes(parser.isWithinCommand ? input.readableBytes : 0)
         guard countedBytes > 0, server.inputBytes.load(ordering: .relaxed) > server.limits.inputBytesMax else { return }
         try parser.drop(&input, .inputBufferFull)
         // Skip the bytes that have already arrived, which frees their memory.
         _ = try parser.next(&input)
-        count(0)
+        updateInputBytes(0)
     }
 
     /// Updates this connection's share of the server's buffered input. The first 64 KiB are not counted.
-    private func count(_ bytes: Int) {
+    private func updateInputBytes(_ bytes: Int) {
         let newCount = max(0, bytes - 64 << 10)
         if newCount == countedBytes { return }
         server.inputBytes.wrappingAdd(newCount - countedBytes, ordering: .relaxed)

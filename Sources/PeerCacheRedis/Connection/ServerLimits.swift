@@ -6,7 +6,7 @@ struct ServerLimits: Sendable {
     var keyBytesMax = 1024
     var valueBytesMax = 6 << 20
     /// The part of an error message that states the value size limit and how to change it.
-    var valueLimit = "the limit is 6291456"
+    var valueLimitMessage = "the limit is 6291456"
     /// The maximum total size of the values in one reply.
     var replyBytesMax = 64 << 20
     /// The maximum total size of all clients' partially received commands, excluding the first 64 KiB of each.
@@ -27,7 +27,7 @@ struct ServerLimits: Sendable {
     func capped(byOwner bytesMax: Int) -> ServerLimits {
         guard bytesMax < valueBytesMax else { return self }
         var limits = self
-        (limits.valueBytesMax, limits.valueLimit) = (bytesMax, "the limit of the key's owner is \(bytesMax)")
+        (limits.valueBytesMax, limits.valueLimitMessage) = (bytesMax, "the limit of the key's owner is \(bytesMax)")
         return limits
     }
 

@@ -17,7 +17,7 @@ struct Session: Sendable {
     var watched: WatchedKeys?
 
     /// The session's line in the output of `CLIENT INFO`.
-    var line: String {
+    var infoLine: String {
         "id=\(id) addr=\(address) name=\(name) db=\(database) multi=\(transaction.map { "\($0.parts.count)" } ?? "-1") resp=\(version.rawValue) "
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"
     }
@@ -61,7 +61,7 @@ enum Work: Sendable {
 extension Session {
     /// Interprets a command in the context of this session and returns the work to perform.
     mutating func interpret(_ arguments: Arguments, _ server: RedisServer) -> Work {
-        if let problem = arguments.problem { return refuse(CommandError(problem)) }
+        if let problem = arguments.discardReason { return refuse(CommandError(problem)) }
         guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
             // A web page can make a browser send an HTTP request to this port. Disconnect so that its body is not run as commands.
             if arguments.has("POST", at: 0) || arguments.has("HOST:", at: 0) { return .close(nil) }
@@ -147,7 +147,7 @@ extension Session {
     /// is removed, because some programs ignore the error and would keep reading stale data.
     private mutating func rejectOversizedArgument(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
         guard let index = (0..<arguments.count).first(where: { arguments.isDiscarded($0) }) else { return nil }
-        let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimit)")
+        let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimitMessage)")
         let keys = command.keys.indices(count: arguments.count).filter { !arguments.isDiscarded($0) }
         guard command.overwritesValue, !keys.isEmpty, transaction == nil else { return refuse(error) }
         let removal = KeyOperation.change { state throws(CommandError) -> Reply in

@@ -72,7 +72,7 @@ final class CacheStore: KeyStore {
 
     var isStrict: Bool { cache.isStrict }
 
-    func refuseIfStrict() throws { try cache.refuseIfStrict() }
+    func refuseIfStrict() throws { try cache.rejectIfStrict() }
 
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
         try await cache.lock(keys, mode, valueBytesMax: valueBytesMax, until: deadline).map { CacheLocks(keys: $0, expiry: expiry) }

@@ -22,21 +22,21 @@ final class ChangeQueue: Sendable {
     }
 
     /// Identifies a queue of updates. A batch runs on the thread of its first caller, so scripts are batched only with other scripts.
-    private struct Lane: Hashable {
+    private struct QueueKey: Hashable {
         let key: [UInt8]
         let isScript: Bool
     }
 
     /// The queued updates of each lane. A lane has an entry, possibly empty, while one of its batches is in progress.
-    private let waiting = Lock<[Lane: [PendingChange]]>([:])
-    private static let countMax = 256
+    private let waiting = Lock<[QueueKey: [PendingChange]]>([:])
+    private static let batchSizeMax = 256
     /// The time limit for running a batch, because scripts can be slow. Updates that have not started in time move to the next batch.
-    private static let nanosecondsMax: Int64 = 20_000_000
+    private static let batchNanosecondsMax: Int64 = 20_000_000
 
     func change(
         _ key: [UInt8], in store: any KeyStore, _ limits: ServerLimits, isScript: Bool = false, _ body: @escaping Body
     ) async throws -> [Reply] {
-        let lane = Lane(key: key, isScript: isScript), deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
+        let lane = QueueKey(key: key, isScript: isScript), deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
         let wakeup = await withUnsafeContinuation { (continuation: UnsafeContinuation<Wakeup, Never>) in
             let isFirst = waiting.withLock { waiting in
                 let isFirst = waiting[lane] == nil
@@ -57,7 +57,7 @@ final class ChangeQueue: Sendable {
                 let bodies = [body] + followers.map(\.body)
                 func decide(_ stored: StoredValue?) -> (KeyChange, [[Reply]]) {
                     var state = KeyState(stored, limits), replies: [[Reply]] = []
-                    let batchDeadline = ClusterClock.monotonicNanoseconds + Self.nanosecondsMax
+                    let batchDeadline = ClusterClock.monotonicNanoseconds + Self.batchNanosecondsMax
                     for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < batchDeadline {
                         replies.append(body(&state))
                     }
@@ -83,9 +83,9 @@ final class ChangeQueue: Sendable {
     }
 
     /// Makes the next waiting caller the leader of a new batch. `unfinished` holds the updates that the previous batch did not complete.
-    private func promoteNextLeader(_ lane: Lane, _ unfinished: [PendingChange]) {
+    private func promoteNextLeader(_ lane: QueueKey, _ unfinished: [PendingChange]) {
         let next = waiting.withLock { waiting in
-            let all = unfinished + (waiting[lane] ?? []), next = Array(all.prefix(Self.countMax))
+            let all = unfinished + (waiting[lane] ?? []), next = Array(all.prefix(Self.batchSizeMax))
             waiting[lane] = next.isEmpty ? nil : Array(all.dropFirst(next.count))
             return next
         }

@@ -2,15 +2,15 @@ internal import NIOCore
 
 /// A decoded hash, set or sorted set that commands read and modify. The members of a set are stored as field names.
 struct HashValue: Sendable {
-    private let kind: CollectionValue
+    private let kind: CollectionType
     /// The fields in insertion order.
     private(set) var fields: [(name: ByteBuffer, value: ByteBuffer)] = []
     private(set) var isChanged = false
-    /// Maps each name to its position in `fields`. Only ``index()`` builds the map, because a linear search is cheaper for a few lookups.
+    /// Maps each name to its position in `fields`. Only ``buildIndex()`` builds the map, because a linear search is cheaper for a few lookups.
     private var indexByName: [ByteBuffer: Int] = [:]
 
     /// Decodes a stored value. A missing value produces an empty collection.
-    init(_ value: ByteBuffer?, _ kind: CollectionValue = .hash) throws(CommandError) {
+    init(_ value: ByteBuffer?, _ kind: CollectionType = .hash) throws(CommandError) {
         self.kind = kind
         let elements = try kind.elements(of: value)
         guard elements.count % 2 == 0 else { throw .wrongType }
@@ -24,7 +24,7 @@ struct HashValue: Sendable {
     }
 
     /// Builds the name index. Call this before looking up many fields.
-    mutating func index() {
+    mutating func buildIndex() {
         guard indexByName.isEmpty else { return }
         for (position, field) in fields.enumerated() { indexByName[field.name] = position }
     }
@@ -32,7 +32,7 @@ struct HashValue: Sendable {
     /// Sets a field and returns whether it is new.
     mutating func set(_ name: ByteBuffer, _ value: ByteBuffer) -> Bool {
         isChanged = true
-        index()
+        buildIndex()
         if let position = indexByName[name] {
             fields[position].value = value
             return false

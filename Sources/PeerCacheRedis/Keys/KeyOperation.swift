@@ -38,7 +38,7 @@ struct KeyState {
     /// Returns the value as a string, or throws `WRONGTYPE` if the key holds a collection.
     func string() throws(CommandError) -> ByteBuffer? {
         guard let value else { return nil }
-        if CollectionValue(of: value) != nil { throw .wrongType }
+        if CollectionType(of: value) != nil { throw .wrongType }
         return value
     }
 
@@ -54,12 +54,14 @@ struct KeyState {
     mutating func replace(_ value: ByteBuffer) { (self.value, isChanged) = (value, true) }
 
     /// Like ``replace(_:)``, but for a collection. An oversized list, set or sorted set throws an error and keeps its old elements.
-    mutating func replace(_ value: ByteBuffer, _ kind: CollectionValue) throws(CommandError) {
+    mutating func replace(_ value: ByteBuffer, _ kind: CollectionType) throws(CommandError) {
         if kind.keepsElementsOnOverflow, value.readableBytes > limits.valueBytesMax { throw tooLong(value.readableBytes) }
         replace(value)
     }
 
-    private func tooLong(_ count: Int) -> CommandError { CommandError("ERR the value would be \(count) bytes; \(limits.valueLimit)") }
+    private func tooLong(_ count: Int) -> CommandError {
+        CommandError("ERR the value would be \(count) bytes; \(limits.valueLimitMessage)")
+    }
 
     mutating func expire(after ttl: Duration) { if let value { store(value, ttl: ttl) } }
 
@@ -114,7 +116,7 @@ enum KeyOperation: Sendable {
         }
     }
 
-    var isReadOfValue: Bool { isRead && needsValue }
+    var readsValueOnly: Bool { isRead && needsValue }
 
     var isPlainWrite: Bool { if case .store = self { true } else { false } }
 

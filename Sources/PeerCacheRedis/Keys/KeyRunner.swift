@@ -24,8 +24,8 @@ struct KeyRunner: Sendable {
     private static let concurrentChangesMax = 64
     /// The number of keys in the first batch of a read, when the size of the values is still unknown.
     private static let initialReadBatchSize = 256
-    private static let readMax = 1024
-    private static let collectionBytesNowMax = 4 << 10
+    private static let readBatchSizeMax = 1024
+    private static let syncCollectionBytesMax = 4 << 10
 
     private func state(_ stored: StoredValue?) -> KeyState { KeyState(stored, limits) }
 
@@ -42,7 +42,7 @@ struct KeyRunner: Sendable {
         guard plan.steps.count == 1, case .text = plan.steps[0].operation else { return false }
         var isText = true
         let isPresent = store.getNow(plan.steps[0].key) { value in
-            isText = !CollectionValue.mayBeCollection(value)
+            isText = !CollectionType.mayBeCollection(value)
             if isText { output.write(value) }
         }
         guard let isPresent, isText else { return false }
@@ -88,7 +88,7 @@ struct KeyRunner: Sendable {
             var value: ByteBuffer?
             guard store.getNow(step.key, { value = ByteBuffer(bytes: $0) }) != nil else { return nil }
             // Decoding a large collection would hold up the event loop.
-            if let value, value.readableBytes > Self.collectionBytesNowMax, CollectionValue(of: value) != nil { return nil }
+            if let value, value.readableBytes > Self.syncCollectionBytesMax, CollectionType(of: value) != nil { return nil }
             return reply(to: step, value: value)
         case .store, .remove, .change, .readTTL:
             do {
@@ -166,7 +166,7 @@ struct KeyRunner: Sendable {
         let pending = steps.indices.filter { replies[$0] == nil }
         if pending.count == 1 {
             replies[pending[0]] = await run([steps[pending[0]]], of: steps[pending[0]].key).first
-        } else if pending.allSatisfy({ steps[$0].operation.isReadOfValue }) {
+        } else if pending.allSatisfy({ steps[$0].operation.readsValueOnly }) {
             await read(pending, of: steps, &replies)
         } else {
             await change(pending, of: steps, &replies)
@@ -222,7 +222,7 @@ struct KeyRunner: Sendable {
                 }
             }
             let average = bytes / max(1, pending.count - rest.count)
-            count = min(Self.readMax, max(16, limits.replyBytesMax / 8 / max(1, average)))
+            count = min(Self.readBatchSizeMax, max(16, limits.replyBytesMax / 8 / max(1, average)))
         }
     }
 

@@ -119,7 +119,7 @@ extension KeyStore {
         do {
             return try await change(key) { stored in
                 let (change, result) = try decide(stored)
-                keepsOnOverflow = change.value.flatMap { CollectionValue(of: $0) }?.keepsElementsOnOverflow ?? false
+                keepsOnOverflow = change.value.flatMap { CollectionType(of: $0) }?.keepsElementsOnOverflow ?? false
                 return (change, result)
             }
         } catch let error as PeerCacheError where error.code == .valueTooLarge {

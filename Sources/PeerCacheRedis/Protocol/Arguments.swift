@@ -11,7 +11,7 @@ package struct Arguments: Sendable {
     var bytes = ByteBuffer()
     var ranges: [ByteRange] = []
     /// The reason why the parser discarded the whole command, if it did.
-    package internal(set) var problem: DiscardReason?
+    package internal(set) var discardReason: DiscardReason?
 
     package enum DiscardReason: Sendable, Hashable {
         case tooManyArguments, tooLong, inputBufferFull
@@ -30,7 +30,7 @@ package struct Arguments: Sendable {
     mutating func removeAll() {
         bytes = ByteBuffer()
         ranges.removeAll(keepingCapacity: ranges.capacity <= 1024)
-        problem = nil
+        discardReason = nil
     }
 
     package var count: Int { ranges.count }
@@ -65,12 +65,12 @@ package struct Arguments: Sendable {
     func has(_ word: StaticString, at index: Int) -> Bool {
         withBytes(index) { bytes in
             guard bytes.count == word.utf8CodeUnitCount else { return false }
-            for (offset, byte) in bytes.enumerated() where Self.upper(byte) != word.utf8Start[offset] { return false }
+            for (offset, byte) in bytes.enumerated() where Self.uppercased(byte) != word.utf8Start[offset] { return false }
             return true
         }
     }
 
-    static func upper(_ byte: UInt8) -> UInt8 { 0x61...0x7A ~= byte ? byte & 0xDF : byte }
+    static func uppercased(_ byte: UInt8) -> UInt8 { 0x61...0x7A ~= byte ? byte & 0xDF : byte }
 
     /// Parses an argument as an integer. Like Redis, this rejects a plus sign, spaces and leading zeros.
     func integer(_ index: Int) -> Int64? { withBytes(index) { Self.integer($0) } }

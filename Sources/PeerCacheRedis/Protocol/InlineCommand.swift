@@ -14,7 +14,7 @@ enum InlineCommand {
                     word.append(byte)
                     continue
                 }
-                guard quoted(line, &index, by: byte, into: &word) else { return nil }
+                guard parseQuoted(line, &index, by: byte, into: &word) else { return nil }
                 if index < line.count, !isSpace(line[index]) { return nil }
             }
             words.append(word)
@@ -24,7 +24,7 @@ enum InlineCommand {
     private static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || 0x09...0x0D ~= byte || byte == 0 }
 
     /// Appends the contents of a quoted string to `word`. Returns false if the closing quote is missing.
-    private static func quoted(_ line: [UInt8], _ index: inout Int, by quote: UInt8, into word: inout [UInt8]) -> Bool {
+    private static func parseQuoted(_ line: [UInt8], _ index: inout Int, by quote: UInt8, into word: inout [UInt8]) -> Bool {
         while index < line.count {
             let byte = line[index]
             index += 1
@@ -41,7 +41,7 @@ enum InlineCommand {
                 continue
             }
             index += 1
-            if next == UInt8(ascii: "x"), index + 1 < line.count, let high = digit(line[index]), let low = digit(line[index + 1]) {
+            if next == UInt8(ascii: "x"), index + 1 < line.count, let high = hexDigit(line[index]), let low = hexDigit(line[index + 1]) {
                 word.append(high << 4 | low)
                 index += 2
                 continue
@@ -58,5 +58,5 @@ enum InlineCommand {
         return false
     }
 
-    private static func digit(_ byte: UInt8) -> UInt8? { Character(Unicode.Scalar(byte)).hexDigitValue.map { UInt8($0) } }
+    private static func hexDigit(_ byte: UInt8) -> UInt8? { Character(Unicode.Scalar(byte)).hexDigitValue.map { UInt8($0) } }
 }

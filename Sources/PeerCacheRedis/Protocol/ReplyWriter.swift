@@ -14,35 +14,35 @@ package struct ReplyWriter: Sendable {
 
     package mutating func write(_ reply: Reply, _ version: RespVersion) {
         switch reply {
-        case .status(let text): line(0x2B, text)
-        case .error(let text): line(0x2D, text)
-        case .integer(let number): head(0x3A, number)
+        case .status(let text): writeLine(0x2B, text)
+        case .error(let text): writeLine(0x2D, text)
+        case .integer(let number): writeHeader(0x3A, number)
         case .bytes(let bytes): bytes.withUnsafeReadableBytes { write($0) }
         case .text(let text):
             if version == .three {
-                head(0x3D, Int64(text.utf8.count + 4))
+                writeHeader(0x3D, Int64(text.utf8.count + 4))
                 buffer.writeStaticString("txt:")
                 buffer.writeString(text)
                 buffer.writeStaticString("\r\n")
             } else {
                 write(.string(text), version)
             }
-        case .decimal(let text): if version == .three { line(0x2C, text) } else { write(.string(text), version) }
+        case .decimal(let text): if version == .three { writeLine(0x2C, text) } else { write(.string(text), version) }
         case .null: writeNull(version)
         case .nullList: if version == .three { writeNull(version) } else { buffer.writeStaticString("*-1\r\n") }
         case .list(let items):
-            writeListHead(items.count)
+            writeListHeader(items.count)
             for item in items { write(item, version) }
         case .set(let items):
-            head(version == .three ? 0x7E : 0x2A, Int64(items.count))
+            writeHeader(version == .three ? 0x7E : 0x2A, Int64(items.count))
             for item in items { write(item, version) }
         case .map(let items):
-            if version == .three { head(0x25, Int64(items.count / 2)) } else { writeListHead(items.count) }
+            if version == .three { writeHeader(0x25, Int64(items.count / 2)) } else { writeListHeader(items.count) }
             for item in items { write(item, version) }
         case .pairs(let items):
-            writeListHead(version == .three ? items.count / 2 : items.count)
+            writeListHeader(version == .three ? items.count / 2 : items.count)
             for (index, item) in items.enumerated() {
-                if version == .three, index % 2 == 0 { writeListHead(2) }
+                if version == .three, index % 2 == 0 { writeListHeader(2) }
                 write(item, version)
             }
         }
@@ -52,12 +52,12 @@ package struct ReplyWriter: Sendable {
         if version == .three { buffer.writeStaticString("_\r\n") } else { buffer.writeStaticString("$-1\r\n") }
     }
 
-    package mutating func writeListHead(_ count: Int) { head(0x2A, Int64(count)) }
+    package mutating func writeListHeader(_ count: Int) { writeHeader(0x2A, Int64(count)) }
 
     /// Writes a bulk string.
     package mutating func write(_ bytes: UnsafeRawBufferPointer) {
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: bytes.count + 24) { target in
-            var end = Self.put(0x24, Int64(bytes.count), into: target)
+            var end = Self.encodeHeader(0x24, Int64(bytes.count), into: target)
             if let start = bytes.baseAddress, let to = target.baseAddress { (to + end).copyMemory(from: start, byteCount: bytes.count) }
             end += bytes.count
             (target[end], target[end + 1]) = (0x0D, 0x0A)
@@ -65,12 +65,12 @@ package struct ReplyWriter: Sendable {
         }
     }
 
-    private mutating func head(_ typeByte: UInt8, _ number: Int64) {
-        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 24) { Self.put(typeByte, number, into: $0) }
+    private mutating func writeHeader(_ typeByte: UInt8, _ number: Int64) {
+        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 24) { Self.encodeHeader(typeByte, number, into: $0) }
     }
 
     /// Writes a type byte, a number and CRLF. Returns the number of bytes written, which is at most 23.
-    private static func put(_ typeByte: UInt8, _ number: Int64, into target: UnsafeMutableRawBufferPointer) -> Int {
+    private static func encodeHeader(_ typeByte: UInt8, _ number: Int64, into target: UnsafeMutableRawBufferPointer) -> Int {
         var rest = number.magnitude, digits = 1, scale = rest
         while scale >= 10 {
             scale /= 10
@@ -90,7 +90,7 @@ package struct ReplyWriter: Sendable {
     }
 
     /// Writes a single-line reply. The text may echo client input, so control characters that could end the line are replaced with spaces.
-    private mutating func line(_ typeByte: UInt8, _ text: String) {
+    private mutating func writeLine(_ typeByte: UInt8, _ text: String) {
         var text = text
         text.withUTF8 { text in
             _ = buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: text.count + 3) { target in

@@ -28,7 +28,7 @@ package struct RespParser: Sendable {
         }
     }
 
-    private enum Step: Sendable {
+    private enum State: Sendable {
         case start
         /// The parser expects the length prefix of an argument.
         case length
@@ -46,7 +46,7 @@ package struct RespParser: Sendable {
     package var limits: Limits
     /// The command that ``next(_:)`` parsed. It is valid until the next call.
     package private(set) var command = Arguments()
-    private var step = Step.start
+    private var state = State.start
     private var argumentsLeft = 0
     private var commandBytes = 0
     /// The number of bytes of the current command that have been parsed, counted from the reader index.
@@ -55,12 +55,12 @@ package struct RespParser: Sendable {
     package init(limits: Limits = .init()) { self.limits = limits }
 
     /// Whether a command has been partially received.
-    package var isWithinCommand: Bool { if case .start = step { false } else { true } }
+    package var isWithinCommand: Bool { if case .start = state { false } else { true } }
 
     /// Consumes the next command from the input and stores it in ``command``. Returns false if more input is needed.
     package mutating func next(_ input: inout ByteBuffer) throws(ProtocolError) -> Bool {
         while true {
-            switch step {
+            switch state {
             case .start:
                 command.removeAll()
                 (position, commandBytes) = (0, 0)
@@ -79,7 +79,7 @@ package struct RespParser: Sendable {
                 }
                 argumentsLeft = count
                 if count > limits.argumentsMax { try drop(&input, .tooManyArguments) }
-                step = .length
+                state = .length
             case .length:
                 guard argumentsLeft > 0 else {
                     finish(&input)
@@ -95,15 +95,15 @@ package struct RespParser: Sendable {
                 argumentsLeft -= 1
                 // Count discarded arguments too, because the last chunk of each stays in the buffer between the other arguments.
                 commandBytes += min(count, limits.argumentBytesMax) + 8
-                if command.problem == nil, commandBytes > limits.commandBytesMax { try drop(&input, .tooLong) }
-                if command.problem != nil {
-                    step = .skipped(left: count + 2)
+                if command.discardReason == nil, commandBytes > limits.commandBytesMax { try drop(&input, .tooLong) }
+                if command.discardReason != nil {
+                    state = .skipped(left: count + 2)
                 } else if count > limits.argumentBytesMax {
                     if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated bulk length") }
                     command.ranges.append(.init(start: -1, count: count))
-                    step = .skipped(left: count + 2)
+                    state = .skipped(left: count + 2)
                 } else {
-                    step = .argument(count: count)
+                    state = .argument(count: count)
                 }
             case .argument(let count):
                 guard input.readableBytes - position >= count + 2 else { return false }
@@ -112,10 +112,10 @@ package struct RespParser: Sendable {
                 }
                 command.ranges.append(.init(start: position, count: count))
                 position += count + 2
-                step = .length
+                state = .length
             case .skipped(let left):
                 guard skip(left, &input) else { return false }
-                step = .length
+                state = .length
             }
         }
     }
@@ -123,9 +123,9 @@ package struct RespParser: Sendable {
     /// Discards the command that is being received. The remaining bytes are skipped, and `problem` is reported at the command's end.
     package mutating func drop(_ input: inout ByteBuffer, _ problem: Arguments.DiscardReason) throws(ProtocolError) {
         if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated multibulk length") }
-        if case .argument(let count) = step { step = .skipped(left: count + 2) }
+        if case .argument(let count) = state { state = .skipped(left: count + 2) }
         command.ranges = []
-        command.problem = problem
+        command.discardReason = problem
         input.moveReaderIndex(forwardBy: position)
         position = 0
     }
@@ -133,25 +133,25 @@ package struct RespParser: Sendable {
     // MARK: Parsing steps
 
     private mutating func finish(_ input: inout ByteBuffer) {
-        if command.problem == nil { command.bytes = input.getSlice(at: input.readerIndex, length: position) ?? ByteBuffer() }
+        if command.discardReason == nil { command.bytes = input.getSlice(at: input.readerIndex, length: position) ?? ByteBuffer() }
         input.moveReaderIndex(forwardBy: position)
-        step = .start
+        state = .start
     }
 
     /// Skips the remaining `left` bytes of a discarded argument. Returns false if its end has not arrived yet.
     private mutating func skip(_ left: Int, _ input: inout ByteBuffer) -> Bool {
         let arrived = input.readableBytes - position
-        if arrived > left || command.problem != nil {
+        if arrived > left || command.discardReason != nil {
             // Leave the skipped bytes as a gap between the arguments. The gap is never larger than one read from the socket.
             position += min(left, arrived)
         } else {
             input.moveWriterIndex(to: input.readerIndex + position)
         }
-        if command.problem != nil {
+        if command.discardReason != nil {
             input.moveReaderIndex(forwardBy: position)
             position = 0
         }
-        if arrived < left { step = .skipped(left: left - arrived) }
+        if arrived < left { state = .skipped(left: left - arrived) }
         return arrived >= left
     }
 

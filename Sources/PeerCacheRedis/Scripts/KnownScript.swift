@@ -59,29 +59,29 @@ struct KnownScript: Sendable {
             """, 1, addIfPresent),
         KnownScript("return redis.call('INCRBY', KEYS[1], ARGV[1])", 1, add),
         // The lock scripts of redis-py: release, extend and reacquire. The last two also have a variant from older versions.
-        KnownScript(lock("redis.call('del', KEYS[1])"), 1, removeIfEqual),
-        KnownScript(lock(extending("if tonumber(newttl) <= 0 then return 1 end")), 3, extend),
-        KnownScript(lock(extending("")), 3, extend),
-        KnownScript(lock("if tonumber(ARGV[2]) > 0 then redis.call('pexpire', KEYS[1], ARGV[2]) end"), 2, reacquire),
-        KnownScript(lock("redis.call('pexpire', KEYS[1], ARGV[2])"), 2, reacquire),
+        KnownScript(lockScript("redis.call('del', KEYS[1])"), 1, removeIfEqual),
+        KnownScript(lockScript(extendScript("if tonumber(newttl) <= 0 then return 1 end")), 3, extend),
+        KnownScript(lockScript(extendScript("")), 3, extend),
+        KnownScript(lockScript("if tonumber(ARGV[2]) > 0 then redis.call('pexpire', KEYS[1], ARGV[2]) end"), 2, reacquire),
+        KnownScript(lockScript("redis.call('pexpire', KEYS[1], ARGV[2])"), 2, reacquire),
         // .NET's `IDistributedCache` up to version 8.
-        KnownScript(cacheEntry("HSET"), 4, setCacheEntry),
-        KnownScript(cacheEntry("HMSET"), 4, setCacheEntry),
+        KnownScript(cacheEntryScript("HSET"), 4, setCacheEntry),
+        KnownScript(cacheEntryScript("HMSET"), 4, setCacheEntry),
         KnownScript("return redis.call('HMGET', KEYS[1], unpack(ARGV))", 0) { .fields($0) },
     ]
 
-    private static func lock(_ body: String) -> String {
+    private static func lockScript(_ body: String) -> String {
         "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \(body) return 1"
     }
 
-    private static func extending(_ check: String) -> String {
+    private static func extendScript(_ check: String) -> String {
         """
         local expiration = redis.call('pttl', KEYS[1]) if not expiration then expiration = 0 end if expiration < 0 then return 0 end
         local newttl = ARGV[2] if ARGV[3] == "0" then newttl = ARGV[2] + expiration end \(check) redis.call('pexpire', KEYS[1], newttl)
         """
     }
 
-    private static func cacheEntry(_ command: String) -> String {
+    private static func cacheEntryScript(_ command: String) -> String {
         """
         redis.call('\(command)', KEYS[1], 'absexp', ARGV[1], 'sldexp', ARGV[2], 'data', ARGV[4])
         if ARGV[3] ~= '-1' then redis.call('EXPIRE', KEYS[1], ARGV[3]) end return 1

@@ -25,7 +25,7 @@ final class LuaStates: Sendable {
     }
     private let idle = Lock<[State]>([])
 
-    private final class Commands {
+    private final class CommandCallback {
         let body: (Arguments) -> Reply?
 
         init(_ body: @escaping (Arguments) -> Reply?) { self.body = body }
@@ -72,7 +72,7 @@ final class LuaStates: Sendable {
             endOffsets.append(bytes.count)
         }
         let status = withoutActuallyEscaping(commands) { commands in
-            let commands = Commands(commands)
+            let commands = CommandCallback(commands)
             return bytes.withUnsafeBytes { bytes in
                 let start = bytes.baseAddress?.assumingMemoryBound(to: CChar.self)
                 var from = 0
@@ -92,8 +92,8 @@ final class LuaStates: Sendable {
                         run.context = Unmanaged.passUnretained(commands).toOpaque()
                         run.perform = { context, request, arguments, count, reply in
                             let texts = UnsafeBufferPointer(start: arguments, count: Int(count))
-                            let commands = context.map { Unmanaged<Commands>.fromOpaque($0).takeUnretainedValue() }
-                            return LuaStates.answer(request, texts, commands, reply)
+                            let commands = context.map { Unmanaged<CommandCallback>.fromOpaque($0).takeUnretainedValue() }
+                            return LuaStates.handleRequest(request, texts, commands, reply)
                         }
                         return peercache_script_engine_run(state.engine, &run, &reply)
                     }
@@ -110,8 +110,8 @@ final class LuaStates: Sendable {
         }
     }
 
-    private static func answer(
-        _ request: peercache_script_request, _ texts: UnsafeBufferPointer<peercache_text>, _ commands: Commands?,
+    private static func handleRequest(
+        _ request: peercache_script_request, _ texts: UnsafeBufferPointer<peercache_text>, _ commands: CommandCallback?,
         _ reply: UnsafeMutablePointer<peercache_reply>?
     ) -> Bool {
         if request == peercache_script_digest {

@@ -26,7 +26,7 @@ extension Command {
         guard let count = arguments.integer(2) else { throw .notInteger }
         guard count >= 0 else { throw CommandError("ERR Number of keys can't be negative") }
         guard count <= arguments.count - 3 else { throw CommandError("ERR Number of keys can't be greater than number of args") }
-        let keyCount = Int(count), isReadOnly = arguments.withBytes(0) { $0.last.map(Arguments.upper) == UInt8(ascii: "O") }
+        let keyCount = Int(count), isReadOnly = arguments.withBytes(0) { $0.last.map(Arguments.uppercased) == UInt8(ascii: "O") }
         if let known = script.known, keyCount == 1, !isReadOnly, arguments.count >= 4 + known.argumentsMin {
             let operation = try known.operation((4..<arguments.count).map { arguments.buffer($0) })
             return .keys(KeyPlan(arguments.array(3), operation), database: database)

@@ -111,12 +111,12 @@ package struct EvictionPolicy: ~Copyable {
     package mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru: lru.pushFront(handle, entries)
-        case .tinyLFU: tinyLFU.taken(handle, queue: queue, entries)
+        case .tinyLFU: tinyLFU.adopt(handle, queue: queue, entries)
         }
     }
 
     /// Discards the initial size estimate, so that the sketch can shrink to fit the current entries.
-    package mutating func resetSizeEstimate() { tinyLFU.expectNothing() }
+    package mutating func resetSizeEstimate() { tinyLFU.resetSizeEstimate() }
 
     /// Updates the list links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {

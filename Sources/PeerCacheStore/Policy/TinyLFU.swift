@@ -28,7 +28,7 @@ struct TinyLFU: ~Copyable {
     var oldest: UInt32 { main.back != 0 ? main.back : window.back }
 
     /// Costs are below 2^45, so they are exact in a `Double`.
-    private var windowCostMax: Int { Int(Double(capacity) * climber.share) }
+    private var windowCostMax: Int { Int(Double(capacity) * climber.windowFraction) }
 
     // MARK: Events
 
@@ -86,7 +86,7 @@ struct TinyLFU: ~Copyable {
         if entries.queue(handle) == window.queue { window.remove(handle, entries) } else { main.remove(handle, entries) }
     }
 
-    mutating func taken(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
+    mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         if queue == window.queue { window.pushFront(handle, entries) } else { main.pushFront(handle, entries) }
         capacity = max(capacity, cost)
     }
@@ -169,7 +169,7 @@ struct TinyLFU: ~Copyable {
     // MARK: Memory
 
     /// Discards the initial size estimate, so that the sketch can shrink to fit the current entries.
-    mutating func expectNothing() { entriesExpected = 0 }
+    mutating func resetSizeEstimate() { entriesExpected = 0 }
 
     @inline(__always)
     var isResizeDue: Bool { sketch.isResizeDue(entries: max(entriesExpected, count)) }

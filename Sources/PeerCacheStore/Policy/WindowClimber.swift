@@ -1,20 +1,20 @@
 /// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). The size
 /// moves in one direction while the hit ratio rises, and reverses otherwise. The steps shrink until the hit ratio changes abruptly.
 struct WindowClimber {
-    static let shareMin = 0.01
-    static let shareMax = 0.8
+    static let windowFractionMin = 0.01
+    static let windowFractionMax = 0.8
     private static let stepMax = 0.0625
     private static let stepDecay = 0.98
     /// An additional factor by which the step size shrinks when the search reverses its direction.
     private static let reversalDecay = 0.7
     /// A change in the hit ratio of this size indicates a new workload.
-    private static let jump = 0.05
+    private static let restartThreshold = 0.05
     private static let requestsPerEntry = 10
     /// A measurement period is sized for at least this many entries, because noise in shorter periods would keep restarting the search.
     private static let entriesMin = 400
 
     /// The window's fraction of the total capacity.
-    private(set) var share = 0.08
+    private(set) var windowFraction = 0.08
     private var step = Self.stepMax
     private var hits = 0
     private var misses = 0
@@ -42,8 +42,8 @@ struct WindowClimber {
         let ratio = Double(hits) / Double(hits &+ misses)
         let change = ratio - (lastRatio ?? ratio)
         if lastRatio != nil, change <= 0 { step *= -Self.reversalDecay }
-        share = min(Self.shareMax, max(Self.shareMin, share + step))
-        step = abs(change) >= Self.jump ? (step < 0 ? -Self.stepMax : Self.stepMax) : step * Self.stepDecay
+        windowFraction = min(Self.windowFractionMax, max(Self.windowFractionMin, windowFraction + step))
+        step = abs(change) >= Self.restartThreshold ? (step < 0 ? -Self.stepMax : Self.stepMax) : step * Self.stepDecay
         (lastRatio, hits, misses) = (ratio, 0, 0)
     }
 }

@@ -16,12 +16,12 @@ package struct ChunkWindow: Sendable {
     /// The send times of the unacknowledged chunks, in nanoseconds. Only full-size chunks are timed.
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
     private var lastAcknowledgedAt = Int64.min
-    /// The shortest chunk round trip over the last two windows of `period` chunks (`shortest`), and in the current one (`shortestNow`).
-    private var shortest = Int64.max, shortestNow = Int64.max
+    /// The shortest chunk round trip over the last two windows of `period` chunks (`minRoundTrip`), and in the current one (`periodMinRoundTrip`).
+    private var minRoundTrip = Int64.max, periodMinRoundTrip = Int64.max
     /// The number of chunks acknowledged in the current period.
     private var count = 0
     /// The number of consecutive chunks that took at most 25 % longer than the fastest.
-    private var fast = 0
+    private var fastChunkCount = 0
 
     package init() {}
 
@@ -30,7 +30,7 @@ package struct ChunkWindow: Sendable {
     /// When the sender started waiting for an acknowledgement because the window is full, or `nil` if another chunk may be sent.
     package var waitingSince: Int64? { isOpen ? nil : sent.first.map { max($0.at, lastAcknowledgedAt) } }
 
-    package mutating func sent(at nanoseconds: Int64, isWhole: Bool = true) { sent.append((nanoseconds, isWhole)) }
+    package mutating func sent(at nanoseconds: Int64, isFullSize: Bool = true) { sent.append((nanoseconds, isFullSize)) }
 
     /// Records that the peer acknowledged `count` chunks. The count is clamped to the number that are outstanding.
     package mutating func acknowledged(_ count: Int, at nanoseconds: Int64) {
@@ -44,20 +44,20 @@ package struct ChunkWindow: Sendable {
 
     private mutating func recordRoundTrip(_ time: Int64, isFull: Bool) {
         count += 1
-        (shortest, shortestNow) = (min(shortest, time), min(shortestNow, time))
+        (minRoundTrip, periodMinRoundTrip) = (min(minRoundTrip, time), min(periodMinRoundTrip, time))
         if count == Self.period {
             // Halve the window to drain the queue, so that queueing delay is not mistaken for the latency of the link.
-            (shortest, shortestNow, count, size, fast) = (shortestNow, .max, 0, max(1, size / 2), 0)
+            (minRoundTrip, periodMinRoundTrip, count, size, fastChunkCount) = (periodMinRoundTrip, .max, 0, max(1, size / 2), 0)
         }
-        let queueingDelay = max(0, time - shortest)
-        if queueingDelay > shortest / 2 {
+        let queueingDelay = max(0, time - minRoundTrip)
+        if queueingDelay > minRoundTrip / 2 {
             // Keep at least two, so that one chunk is in transit while the other is being acknowledged.
-            (size, fast) = (max(min(size, 2), size - 1), 0)
-        } else if queueingDelay > shortest / 4 {
-            fast = 0
+            (size, fastChunkCount) = (max(min(size, 2), size - 1), 0)
+        } else if queueingDelay > minRoundTrip / 4 {
+            fastChunkCount = 0
         } else if isFull {
-            fast += 1
-            if fast >= size { (size, fast) = (min(Self.sizeMax, size + 1), 0) }
+            fastChunkCount += 1
+            if fastChunkCount >= size { (size, fastChunkCount) = (min(Self.sizeMax, size + 1), 0) }
         }
     }
 }

@@ -10,12 +10,12 @@ internal import Musl
 internal import Darwin
 #endif
 
-typealias Evidence = GossipMachine.ConnectionOutcome
+typealias Outcome = GossipMachine.ConnectionOutcome
 
 extension GossipMachine.ConnectionOutcome {
     /// Classifies the error of a failed dial or a broken connection for the membership protocol.
     init(_ error: any Error) {
-        if let refusal = error as? LinkRefusal {
+        if let refusal = error as? TLSRejection {
             self = .foreign(refusal.reason)
             return
         }

@@ -17,7 +17,7 @@ final class HandshakeAdmission: Sendable {
     static let agreementsPerSecond = 200
     /// The key agreements per second allowed for one address. More are allowed only while half of the budget for all addresses remains,
     /// because an attacker can replay a captured hello indefinitely.
-    static let agreementsPerHost = 50
+    static let agreementsPerHostMax = 50
 
     private struct Pending {
         let id: ConnectionID
@@ -29,10 +29,10 @@ final class HandshakeAdmission: Sendable {
         var count = 0
         /// The pending handshakes, oldest first.
         var pending: [Pending] = []
-        var agreements = Double(HandshakeAdmission.agreementsPerSecond)
+        var tokens = Double(HandshakeAdmission.agreementsPerSecond)
         var refilledNanoseconds: Int64 = 0
         /// The number of key agreements per address in the current one-second window.
-        var agreementsOf: [String: Int] = [:]
+        var agreementsByHost: [String: Int] = [:]
         var countedSinceNanoseconds: Int64 = 0
     }
     private let state = Lock(State())
@@ -72,16 +72,16 @@ final class HandshakeAdmission: Sendable {
         state.withLock { state in
             let capacity = Double(Self.agreementsPerSecond)
             let elapsed = Double(nowNanoseconds - state.refilledNanoseconds) / 1e9
-            state.agreements = min(capacity, state.agreements + max(0, elapsed) * capacity)
+            state.tokens = min(capacity, state.tokens + max(0, elapsed) * capacity)
             state.refilledNanoseconds = nowNanoseconds
             if nowNanoseconds - state.countedSinceNanoseconds >= 1_000_000_000 {
-                state.agreementsOf.removeAll(keepingCapacity: true)
+                state.agreementsByHost.removeAll(keepingCapacity: true)
                 state.countedSinceNanoseconds = nowNanoseconds
             }
-            let count = state.agreementsOf[host, default: 0]
-            guard state.agreements >= (count < Self.agreementsPerHost ? 1 : capacity / 2) else { return false }
-            state.agreements -= 1
-            state.agreementsOf[host] = count + 1
+            let count = state.agreementsByHost[host, default: 0]
+            guard state.tokens >= (count < Self.agreementsPerHostMax ? 1 : capacity / 2) else { return false }
+            state.tokens -= 1
+            state.agreementsByHost[host] = count + 1
             return true
         }
     }

@@ -13,7 +13,7 @@ package struct OutboundFrames {
     /// The size at which a block stops accepting items.
     static let blockBytes = 128 * 1024
 
-    private var full = Deque<Block>()
+    private var fullBlocks = Deque<Block>()
     private var fullBytes = 0
     private var buffer = ByteBuffer()
     /// The offset of the frame that is being filled.
@@ -34,7 +34,7 @@ package struct OutboundFrames {
 
     package init(hasLegacyTags: Bool = false) { self.hasLegacyTags = hasLegacyTags }
 
-    package var isEmpty: Bool { frameStarts.isEmpty && full.isEmpty }
+    package var isEmpty: Bool { frameStarts.isEmpty && fullBlocks.isEmpty }
     package var byteCount: Int { fullBytes + buffer.readableBytes }
 
     package mutating func append(_ request: WireRequest) {
@@ -64,7 +64,7 @@ package struct OutboundFrames {
     package mutating func append(_ goodbye: Goodbye) { WireEncoder.goodbye(goodbye) { append($0, $1) } }
     package mutating func append(_ invalidation: WireInvalidation) { WireEncoder.invalidation(invalidation) { append($0, $1) } }
     package mutating func append(cancel id: UInt64) { WireEncoder.cancel(id: id) { append($0, $1) } }
-    package mutating func append(takenChunks count: Int) { WireEncoder.taken(chunks: count) { append($0, $1) } }
+    package mutating func append(acknowledgedChunks count: Int) { WireEncoder.acknowledge(chunks: count) { append($0, $1) } }
     package mutating func append(chunk: UnsafeRawBufferPointer, id: UInt64, isResponse: Bool) {
         WireEncoder.chunk(id: id, isResponse: isResponse, bytes: chunk) { append($0, $1) }
     }
@@ -79,7 +79,7 @@ package struct OutboundFrames {
     /// Removes and returns the oldest frames, up to about ``blockBytes``. The clock reading is written only now, so that it is never older
     /// than the stamps in the frame.
     mutating func takeBlock(hlc: UInt64) -> ByteBuffer {
-        if var block = full.popFirst() {
+        if var block = fullBlocks.popFirst() {
             fullBytes -= block.buffer.readableBytes
             Self.writeHeaders(into: &block.buffer, block.frameStarts, hlc)
             return block.buffer
@@ -110,7 +110,7 @@ package struct OutboundFrames {
     private mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
         if buffer.readableBytes >= Self.blockBytes {
             fullBytes += buffer.readableBytes
-            full.append(Block(buffer: buffer, frameStarts: frameStarts))
+            fullBlocks.append(Block(buffer: buffer, frameStarts: frameStarts))
             (buffer, frameStarts) = (ByteBuffer(), [])
         }
         if frameStarts.isEmpty { buffer.clear(minimumCapacity: capacityHint) }

@@ -14,8 +14,8 @@ extension PeerChannelHandler {
                 guard let answer = handshakeBytes.readBytes(length: HandshakeSize.answer) else { return }
                 do throws(HandshakeError) {
                     let (finish, result) = try handshake.handle(answer: answer)
-                    if owner.isSelfDial(id, result.peer) { return fail(.foreign(.isSelf), context) }
-                    succeeded(result, sending: finish, context)
+                    if transport.isSelfDial(id, result.peer) { return fail(.foreign(.isSelf), context) }
+                    completeHandshake(result, sending: finish, context)
                 } catch {
                     return fail(.foreign(ForeignReason(error)), context)
                 }
@@ -27,10 +27,10 @@ extension PeerChannelHandler {
                 guard let hello = handshakeBytes.readBytes(length: HandshakeSize.hello) else { return }
                 if let refusal = handshake.refusal(of: hello) { return refuse(refusal, context) }
                 let host = context.remoteAddress?.ipAddress ?? ""
-                guard !handshake.needsAgreement || owner.mayAgree(with: host) else { return fail(.timedOut, context) }
+                guard !handshake.needsKeyAgreement || transport.allowsKeyAgreement(with: host) else { return fail(.timedOut, context) }
                 switch handshake.handle(hello: hello) {
                 case .answer(let answer):
-                    owner.recordHello(hello)
+                    transport.recordHello(hello)
                     // Set the phase first. A failed write closes the channel synchronously, and `.ended` must not be overwritten.
                     phase = .listening(handshake, hasAnswered: true)
                     write(answer, context)
@@ -38,7 +38,7 @@ extension PeerChannelHandler {
                 }
             case .listening(var handshake, hasAnswered: true):
                 guard let finish = handshakeBytes.readBytes(length: HandshakeSize.finish) else { return }
-                do throws(HandshakeError) { succeeded(try handshake.handle(finish: finish), sending: [], context) } catch {
+                do throws(HandshakeError) { completeHandshake(try handshake.handle(finish: finish), sending: [], context) } catch {
                     return fail(.foreign(ForeignReason(error)), context)
                 }
             case .hello, .open, .ended:
@@ -51,14 +51,14 @@ extension PeerChannelHandler {
     }
 
     /// Sends the rest of the handshake and the hello frame. The phase is set first, because a failed write changes it to `.ended`.
-    private func succeeded(_ result: HandshakeResult, sending finish: [UInt8], _ context: ChannelHandlerContext) {
+    private func completeHandshake(_ result: HandshakeResult, sending finish: [UInt8], _ context: ChannelHandlerContext) {
         let cipher = result.frameCipher(isDialer: !GossipMachine.isInbound(id))
         splitter = FrameSplitter(cipher?.opener)
         phase = .hello(result, cipher?.sealer)
         var frames = OutboundFrames()
-        frames.append(owner.localHello)
+        frames.append(transport.localHello)
         var bytes = context.channel.allocator.buffer(bytes: finish)
-        bytes.writeImmutableBuffer((cipher?.sealer).number(frames.take(hlc: owner.clock.reading())).sealed())
+        bytes.writeImmutableBuffer((cipher?.sealer).number(frames.take(hlc: transport.clock.reading())).sealed())
         context.writeAndFlush(wrapOutboundOut(bytes), promise: nil)
     }
 
@@ -71,50 +71,51 @@ extension PeerChannelHandler {
         context.writeAndFlush(wrapOutboundOut(context.channel.allocator.buffer(bytes: bytes)), promise: nil)
     }
 
-    private func fail(_ evidence: Evidence, _ context: ChannelHandlerContext) {
-        if self.evidence == nil { self.evidence = evidence }
+    private func fail(_ evidence: Outcome, _ context: ChannelHandlerContext) {
+        if self.outcome == nil { self.outcome = evidence }
         context.close(promise: nil)
     }
 
     /// Sends a goodbye with the reason and closes the channel. Only authenticated peers receive a goodbye.
-    func fail(_ evidence: Evidence, sending goodbye: Goodbye, _ context: ChannelHandlerContext) {
-        if self.evidence == nil { self.evidence = evidence }
+    func fail(_ evidence: Outcome, sending goodbye: Goodbye, _ context: ChannelHandlerContext) {
+        if self.outcome == nil { self.outcome = evidence }
         isClosing = true
         if let connection {
-            owner.directory.retire(connection.id)
+            transport.directory.retire(connection.id)
             return connection.close(goodbye)
         }
         guard case .hello(_, let sealer) = phase else { return context.close(promise: nil) }
         var frames = OutboundFrames()
         frames.append(goodbye)
-        context.channel.close(after: sealer.number(frames.take(hlc: owner.clock.reading())).sealed(), within: owner.limits.goodbyeTimeout)
+        context.channel.close(
+            after: sealer.number(frames.take(hlc: transport.clock.reading())).sealed(), within: transport.limits.goodbyeTimeout)
     }
 
     func handleHello(_ hello: WireHello, as role: PeerRole, _ sealer: FrameSealer?, _ context: ChannelHandlerContext) {
-        guard hello.settings == owner.localHello.settings else { return fail(.foreign(.settings), context) }
-        guard role == .observer || !owner.configuration.otherRegions.contains(hello.record.region) else {
+        guard hello.settings == transport.localHello.settings else { return fail(.foreign(.settings), context) }
+        guard role == .observer || !transport.configuration.otherRegions.contains(hello.record.region) else {
             return fail(.foreign(.region), context)
         }
-        let delay = max(0, ClusterClock.monotonicNanoseconds - activeNanoseconds) / 1_000_000
-        switch owner.compareClock(hello, reading: helloReading, delay: UInt64(delay)) {
+        let delay = max(0, ClusterClock.monotonicNanoseconds - connectedAt) / 1_000_000
+        switch transport.compareClock(hello, reading: helloReading, delay: UInt64(delay)) {
         case .accepted: break
         case .mustRestart: return fail(.timedOut, sending: .idle, context)
         case .rejected:
             // For an outbound connection, the `.foreign(.clock)` outcome below reports the skew.
-            if GossipMachine.isInbound(id) { owner.membership?.handle(.clockSkew(hello.record.address)) }
+            if GossipMachine.isInbound(id) { transport.membership?.handle(.clockSkew(hello.record.address)) }
             return fail(.foreign(.clock), sending: .clockSkew, context)
         }
-        guard role == .peer || owner.admitObserver() else { return fail(.foreign(.settings), sending: .idle, context) }
+        guard role == .peer || transport.admitObserver() else { return fail(.foreign(.settings), sending: .idle, context) }
         timeout?.cancel()
         let connection = PeerConnection(
-            id: id, record: hello.record, role: role, channel: context.channel, sealer: sealer, usesTLS: owner.usesTLS,
-            direct: owner.makeDirectSocket(for: context.channel), clock: owner.clock, limits: owner.limits)
+            id: id, record: hello.record, role: role, channel: context.channel, sealer: sealer, usesTLS: transport.usesTLS,
+            direct: transport.makeDirectSocket(for: context.channel), clock: transport.clock, limits: transport.limits)
         phase = .open(connection)
         scheduleSweep(of: connection, context.eventLoop)
-        owner.requestHandler.opened(connection)
-        owner.established(connection)
+        transport.requestHandler.opened(connection)
+        transport.established(connection)
         guard case .open = phase else { return }  // `established` closes the connection if a test partitioned the peer.
-        owner.requestHandler.opened(connection)
+        transport.requestHandler.opened(connection)
         connection.readStarted()
     }
 
@@ -123,7 +124,7 @@ extension PeerChannelHandler {
         let period: UInt64 = 100_000_000
         let next = NIODeadline.uptimeNanoseconds((eventLoop.now.uptimeNanoseconds / period + 1) * period)
         let handler = NIOLoopBound(self, eventLoop: eventLoop)
-        sweeper = eventLoop.scheduleTask(deadline: next) {
+        sweepTimer = eventLoop.scheduleTask(deadline: next) {
             let now = ClusterClock.monotonicNanoseconds
             connection.sweep(nowNanoseconds: now)
             handler.value.assembly.expire(nowNanoseconds: now)

@@ -23,7 +23,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     static let handshakeTimeout = TimeAmount.seconds(5)
 
     let id: ConnectionID
-    let owner: PeerTransport
+    let transport: PeerTransport
     var phase: Phase
     var handshakeBytes = ByteBuffer()
     var splitter = FrameSplitter()
@@ -31,36 +31,36 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// The decoder uses 64 KiB, so it is created only after the handshake.
     private lazy var decoder = WireDecoder()
     var assembly: ValueAssembly
-    var evidence: Evidence?
+    var outcome: Outcome?
     var timeout: Scheduled<Void>?
-    var activeNanoseconds: Int64 = 0
+    var connectedAt: Int64 = 0
     private let deadline: NIODeadline
     /// Whether the remote peer is closing this connection as a duplicate.
     private var isDuplicate = false
-    var sweeper: Scheduled<Void>?
+    var sweepTimer: Scheduled<Void>?
     /// Whether a goodbye has been sent, after which inbound data is ignored.
     var isClosing = false
     /// The clock reading of the hello frame, or 0 if it has none.
     var helloReading: UInt64 = 0
 
     /// - Parameter deadline: The deadline for the handshake, which is also limited by `handshakeTimeout`.
-    init(id: ConnectionID, owner: PeerTransport, phase: Phase, deadline: NIODeadline = .distantFuture) {
+    init(id: ConnectionID, transport: PeerTransport, phase: Phase, deadline: NIODeadline = .distantFuture) {
         self.id = id
         self.deadline = deadline
-        self.owner = owner
+        self.transport = transport
         self.phase = phase
-        assembly = ValueAssembly(limits: owner.limits)
+        assembly = ValueAssembly(limits: transport.limits)
     }
 
     // MARK: Channel events
 
     func channelActive(context: ChannelHandlerContext) {
         let channel = context.channel
-        activeNanoseconds = ClusterClock.monotonicNanoseconds
+        connectedAt = ClusterClock.monotonicNanoseconds
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
         timeout = context.eventLoop.scheduleTask(deadline: min(deadline, context.eventLoop.now + Self.handshakeTimeout)) {
             // The kernel accepts connections for a paused process too, so report a timeout rather than a refusal.
-            if handler.value.evidence == nil { handler.value.evidence = .timedOut }
+            if handler.value.outcome == nil { handler.value.outcome = .timedOut }
             channel.close(promise: nil)
         }
         if case .dialing(let handshake) = phase { write(handshake.hello, context) }
@@ -98,24 +98,24 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         // A TLS error on an established connection only closes it. It must not mark the peer's address as foreign.
-        if evidence == nil, !(error is LinkRefusal && connection != nil) { evidence = Evidence(error) }
+        if outcome == nil, !(error is TLSRejection && connection != nil) { outcome = Outcome(error) }
         context.close(promise: nil)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
         timeout?.cancel()
-        sweeper?.cancel()
+        sweepTimer?.cancel()
         let previousPhase = phase
         phase = .ended
         switch previousPhase {
         case .open(let connection):
             connection.closed()
-            owner.requestHandler.closed(connection)
-            let closeOutcome: Evidence = connection.hasGivenUp ? .timedOut : .closedByPeer(isDuplicate ? .duplicate : nil)
-            owner.ended(id, connection, evidence ?? closeOutcome)
+            transport.requestHandler.closed(connection)
+            let closeOutcome: Outcome = connection.hasTimedOut ? .timedOut : .closedByPeer(isDuplicate ? .duplicate : nil)
+            transport.ended(id, connection, outcome ?? closeOutcome)
         case .dialing, .listening, .hello:
             // The connection was accepted, but closed or reset before the handshake finished.
-            owner.ended(id, nil, evidence == .resetByPeer ? .refused : evidence ?? .refused)
+            transport.ended(id, nil, outcome == .resetByPeer ? .refused : outcome ?? .refused)
         case .ended: break
         }
         context.fireChannelInactive()
@@ -136,11 +136,11 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 if isClosing { return }
                 if case .ended = phase { return }
                 // Both sides close after a goodbye, so any later frames are ignored.
-                if evidence != nil { return context.close(promise: nil) }
+                if outcome != nil { return context.close(promise: nil) }
             }
         } catch {
             if case .ended = phase { return }
-            owner.refusedFrame(error, from: connection)
+            transport.refusedFrame(error, from: connection)
             fail(connection == nil ? .timedOut : .closedByPeer(.protocolError), sending: .protocolError, context)
         }
     }
@@ -169,7 +169,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             helloReading = reading
             return true
         }
-        return owner.clock.merge(reading)
+        return transport.clock.merge(reading)
     }
 
     var connection: PeerConnection? { if case .open(let connection) = phase { connection } else { nil } }
@@ -191,15 +191,15 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .cancel(let id):
             assembly.cancel(id: id)
             connection.drop(response: id)
-            owner.requestHandler.cancelled(requestID: id, on: connection)
-        case .invalidation(let invalidation): owner.requestHandler.invalidated(invalidation, by: connection.peer)
-        case .gossip(let gossip): owner.received(gossip, on: connection)
+            transport.requestHandler.cancelled(requestID: id, on: connection)
+        case .invalidation(let invalidation): transport.requestHandler.invalidated(invalidation, by: connection.peer)
+        case .gossip(let gossip): transport.received(gossip, on: connection)
         case .goodbye(let goodbye):
             if goodbye == .duplicate {
                 isDuplicate = true
-                owner.directory.retire(connection.id)
+                transport.directory.retire(connection.id)
             } else {
-                evidence = .closedByPeer(goodbye)
+                outcome = .closedByPeer(goodbye)
             }
             connection.receivedGoodbye(goodbye)
         }
@@ -228,15 +228,15 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     private func receive(_ request: WireRequest, _ connection: PeerConnection) {
         guard request.chunkedBytes > 0 else {
-            guard request.value.count <= owner.limits.valueBytesMax || !request.kind.carriesValue else {
+            guard request.value.count <= transport.limits.valueBytesMax || !request.kind.carriesValue else {
                 return reject(request.id, .valueTooLarge, connection)
             }
-            owner.requestHandler.handle(request, on: connection)
+            transport.requestHandler.handle(request, on: connection)
             requestsRead += 1
             if requestsRead.isMultiple(of: Self.responsesPerFlush) { connection.flush() }
             return
         }
-        guard request.chunkedBytes <= UInt64(owner.limits.valueBytesMax) else { return reject(request.id, .valueTooLarge, connection) }
+        guard request.chunkedBytes <= UInt64(transport.limits.valueBytesMax) else { return reject(request.id, .valueTooLarge, connection) }
         let isAccepted = assembly.begin(
             id: request.id, header: .request(StoredRequest(request)), bytes: request.chunkedBytes,
             nowNanoseconds: ClusterClock.monotonicNanoseconds)
@@ -246,9 +246,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private func receive(_ wire: WireResponse, _ connection: PeerConnection) {
         guard wire.chunkedBytes > 0 else { return connection.complete(wire.id, .success(PeerResponse(wire))) }
         // Do not buffer a value that no caller is waiting for.
-        guard connection.awaits(wire.id) else { return }
+        guard connection.isAwaitingResponse(wire.id) else { return }
         // Also drop partial values whose callers have given up, because the sender already counts that memory as free.
-        assembly.dropAnswers { !connection.awaits($0) }
+        assembly.dropResponses { !connection.isAwaitingResponse($0) }
         let isAccepted = assembly.begin(
             id: wire.id, header: .response(PeerResponse(wire).withoutContent()), bytes: wire.chunkedBytes,
             nowNanoseconds: ClusterClock.monotonicNanoseconds)
@@ -261,7 +261,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         connection.acknowledgeChunk()
         guard let complete = try assembly.add(bytes, id: id, isResponse: isResponse) else { return }
         switch complete.header {
-        case .request(let stored): stored.withRequest(value: complete.value) { owner.requestHandler.handle($0, on: connection) }
+        case .request(let stored): stored.withRequest(value: complete.value) { transport.requestHandler.handle($0, on: connection) }
         case .response(var response):
             response.value = complete.value
             connection.complete(complete.id, .success(response))

@@ -6,10 +6,12 @@ package import PeerCacheMembership
 /// Writes queued items to the socket in priority order, and closes the connection gracefully.
 extension PeerConnection {
     /// Whether the connection was closed as a duplicate after both sides had sent everything, so that no message was lost.
-    package var closedGracefully: Bool { state.withLock { $0.ending.hasSentGoodbye && $0.ending.hasReceivedGoodbye && !$0.ending.isFinal } }
+    package var closedGracefully: Bool {
+        state.withLock { $0.closeState.hasSentGoodbye && $0.closeState.hasReceivedGoodbye && !$0.closeState.isFinal }
+    }
 
     /// Whether the connection accepts new requests, which it does until it starts closing.
-    package var acceptsRequests: Bool { state.withLock { !$0.isClosed && $0.ending.deadline == nil } }
+    package var acceptsRequests: Bool { state.withLock { !$0.isClosed && $0.closeState.deadline == nil } }
 
     /// The number of requests in flight, for tests and the snapshot.
     package var requestsInFlight: Int { state.withLock { $0.table.count } }
@@ -27,14 +29,14 @@ extension PeerConnection {
     /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
 
-    private func hasFewCalls(_ state: borrowing State) -> Bool { max(state.table.count, state.answersRead) <= Self.directCallsMax }
+    private func hasFewCalls(_ state: borrowing State) -> Bool { max(state.table.count, state.responsesRead) <= Self.directCallsMax }
 
     /// Writes from the calling thread if few requests are in flight, to avoid waking the event loop. The lock must be held to keep order.
     /// - Returns: `true` if nothing is left to flush.
     func sendDirectly(_ state: inout State) -> Bool {
         // Do not overtake older data. If no flush is scheduled, only chunks that are waiting for the chunk window can still be queued.
-        guard !state.isFlushScheduled, !state.mayHoldBytes, hasFewCalls(state), state.large.isEmpty,
-            state.frames.byteCount <= Self.directBytesMax, let socket = state.direct
+        guard !state.isFlushScheduled, !state.mayHaveBufferedBytes, hasFewCalls(state), state.largeValues.isEmpty,
+            state.frames.byteCount <= Self.directBytesMax, let socket = state.directSocket
         else { return false }
         var bytes = sealer.number(state.frames.takeBlock(hlc: clock.reading())).sealed()
         let count = bytes.readableBytes
@@ -49,14 +51,14 @@ extension PeerConnection {
     }
 
     /// No chunk is added while this many bytes of small items are queued, because small items have priority.
-    private static let aheadOfChunks = 512 * 1024
+    private static let queuedBytesMaxForChunks = 512 * 1024
 
     /// Writes gossip first, then the queued blocks with one chunk after each, until the channel is unwritable. Must run on the event loop.
     func flush() {
         while true {
             let isWritable = channel.isWritable
             var shouldAdmit = false
-            var (urgent, block, hasMore): (OutgoingFrames?, OutgoingFrames?, Bool) = state.withLock { state in
+            var (urgent, block, hasMore): (NumberedFrames?, NumberedFrames?, Bool) = state.withLock { state in
                 guard isWritable, !state.isClosed else {
                     // `writabilityChanged` resumes the flush. Mark it as scheduled until then, so that callers do not wake the loop.
                     state.isFlushScheduled = true
@@ -64,20 +66,22 @@ extension PeerConnection {
                     return (nil, nil, false)
                 }
                 state.stalledSince = nil
-                if state.frames.byteCount < Self.aheadOfChunks { shouldAdmit = appendChunk(&state) && !state.room.waiting.isEmpty }
+                if state.frames.byteCount < Self.queuedBytesMaxForChunks {
+                    shouldAdmit = appendChunk(&state) && !state.budget.waiting.isEmpty
+                }
                 // Read the clock under the lock, so that a frame's reading is never older than a stamp in it.
                 let urgent = takeUrgent(&state)
                 let block = state.frames.isEmpty ? nil : sealer.number(state.frames.takeBlock(hlc: clock.reading()))
-                let hasMore = !state.frames.isEmpty || (!state.large.isEmpty && state.window.isOpen)
+                let hasMore = !state.frames.isEmpty || (!state.largeValues.isEmpty && state.window.isOpen)
                 state.isFlushScheduled = hasMore || state.isReading
                 if urgent != nil || block != nil {
-                    state.mayHoldBytes = true
-                } else if state.mayHoldBytes, hasFewCalls(state) {
-                    state.mayHoldBytes = holdsBytes
+                    state.mayHaveBufferedBytes = true
+                } else if state.mayHaveBufferedBytes, hasFewCalls(state) {
+                    state.mayHaveBufferedBytes = hasBufferedBytes
                 }
                 return (urgent, block, hasMore)
             }
-            // No direct write can overtake these bytes, because `mayHoldBytes` is set. Use `take()`, because a buffer is encrypted in place
+            // No direct write can overtake these bytes, because `mayHaveBufferedBytes` is set. Use `take()`, because a buffer is encrypted in place
             // only if it is uniquely referenced.
             let gossip = urgent.take()?.sealed(), bytes = block.take()?.sealed()
             traffic.add(sent: (gossip?.readableBytes ?? 0) + (bytes?.readableBytes ?? 0))
@@ -85,23 +89,23 @@ extension PeerConnection {
                 if bytes == nil { channel.writeAndFlush(gossip, promise: nil) } else { channel.write(gossip, promise: nil) }
             }
             if let bytes { channel.writeAndFlush(bytes, promise: nil) }
-            if shouldAdmit { admit() }
+            if shouldAdmit { grantReservations() }
             if !hasMore { return }
         }
     }
 
     /// Whether the channel has buffered bytes that the socket has not accepted yet.
-    private var holdsBytes: Bool { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) != 0 }
+    private var hasBufferedBytes: Bool { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) != 0 }
 
     /// Removes and returns the data that must be sent first: the rest of a partial direct write, chunk acknowledgements and gossip.
-    private func takeUrgent(_ state: inout State) -> OutgoingFrames? {
-        if state.gossip.isEmpty, state.chunksAcknowledged == 0 { return state.partialWrite.take().map { OutgoingFrames(ready: $0) } }
+    private func takeUrgent(_ state: inout State) -> NumberedFrames? {
+        if state.gossip.isEmpty, state.chunksAcknowledged == 0 { return state.partialWrite.take().map { NumberedFrames(ready: $0) } }
         var frames = OutboundFrames()
-        if state.chunksAcknowledged > 0 { frames.append(takenChunks: state.chunksAcknowledged) }
+        if state.chunksAcknowledged > 0 { frames.append(acknowledgedChunks: state.chunksAcknowledged) }
         state.chunksAcknowledged = 0
         state.gossip.move(to: &frames)
         var urgent = sealer.number(frames.take(hlc: clock.reading()))
-        urgent.ahead = state.partialWrite.take()
+        urgent.prefix = state.partialWrite.take()
         return urgent
     }
 
@@ -113,25 +117,25 @@ extension PeerConnection {
     package func close(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else {
             let waiters: ([PendingCall], Deque<PendingReservation>)? = state.withLock { state in
-                if state.ending.isFinal { return nil }
-                state.ending.isFinal = true
-                state.ending.deadline = ClusterClock.monotonicNanoseconds &+ limits.goodbyeTimeout.nanosecondsSaturating
-                state.ending.hasSentGoodbye = true
+                if state.closeState.isFinal { return nil }
+                state.closeState.isFinal = true
+                state.closeState.deadline = ClusterClock.monotonicNanoseconds &+ limits.goodbyeTimeout.nanosecondsSaturating
+                state.closeState.hasSentGoodbye = true
                 return takeAllWaiting(&state)
             }
             guard let waiters else { return }
-            end(waiters)
+            failWaiters(waiters)
             return channel.eventLoop.execute { self.channel.close(after: self.lastFrame(goodbye), within: self.limits.goodbyeTimeout) }
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ 10_000_000_000
-        state.withLock { $0.ending.deadline = $0.ending.deadline ?? deadline }
+        state.withLock { $0.closeState.deadline = $0.closeState.deadline ?? deadline }
         channel.eventLoop.execute { self.advanceClose() }
     }
 
     /// Handles the peer's goodbye. Must be called on the event loop.
     func receivedGoodbye(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else { return }  // For other reasons, the channel handler closes the channel.
-        state.withLock { $0.ending.hasReceivedGoodbye = true }
+        state.withLock { $0.closeState.hasReceivedGoodbye = true }
         close(.duplicate)
     }
 
@@ -139,18 +143,18 @@ extension PeerConnection {
     func advanceClose() {
         let now = ClusterClock.monotonicNanoseconds
         let (sendsGoodbye, shouldClose): (Bool, Bool) = state.withLock { state in
-            guard let deadline = state.ending.deadline, !state.isClosed else { return (false, false) }
-            let isIdle = state.table.count == 0 && state.frames.isEmpty && state.gossip.isEmpty && state.room.isEmpty
-            let sendsGoodbye = isIdle && !state.ending.hasSentGoodbye
-            if sendsGoodbye { state.ending.hasSentGoodbye = true }
-            return (sendsGoodbye, now >= deadline || (state.ending.hasSentGoodbye && state.ending.hasReceivedGoodbye))
+            guard let deadline = state.closeState.deadline, !state.isClosed else { return (false, false) }
+            let isIdle = state.table.count == 0 && state.frames.isEmpty && state.gossip.isEmpty && state.budget.isEmpty
+            let sendsGoodbye = isIdle && !state.closeState.hasSentGoodbye
+            if sendsGoodbye { state.closeState.hasSentGoodbye = true }
+            return (sendsGoodbye, now >= deadline || (state.closeState.hasSentGoodbye && state.closeState.hasReceivedGoodbye))
         }
         if sendsGoodbye, let last = lastFrame(.duplicate) { channel.writeAndFlush(last, promise: nil) }
         if shouldClose { channel.close(promise: nil) }
     }
 
     private func lastFrame(_ goodbye: Goodbye) -> ByteBuffer? {
-        let taken: (urgent: OutgoingFrames?, last: OutgoingFrames)? = state.withLock { state in
+        let taken: (urgent: NumberedFrames?, last: NumberedFrames)? = state.withLock { state in
             guard !state.isClosed else { return nil }
             state.frames.append(goodbye)
             let urgent = takeUrgent(&state)

@@ -13,7 +13,7 @@ extension PeerConnection {
         let mustSend: Bool
         /// The size of the whole value. It stays reserved until the last chunk, because the receiver buffers the value until then.
         let bytes: Int
-        var rest: ByteBuffer
+        var unsent: ByteBuffer
     }
 
     /// Identifies a queued value: a local request by a local counter, or a response by the ID of the peer's request.
@@ -36,8 +36,8 @@ extension PeerConnection {
     struct LargeValueBudget {
         var bytes = 0
         var waiting = Deque<PendingReservation>()
-        /// Whether `admit()` is running. That call also admits senders for which memory becomes free in the meantime.
-        var isAdmitting = false
+        /// Whether `grantReservations()` is running. That call also admits senders for which memory becomes free in the meantime.
+        var isGranting = false
 
         var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
         var retainedBytes: Int { waiting.reduce(0) { $1.isRetainedByQueue ? $0 + $1.bytes : $0 } }
@@ -49,13 +49,13 @@ extension PeerConnection {
             waiting.firstIndex { $0.id == reservationID }.map { waiting.remove(at: $0) }
         }
 
-        /// Removes and returns expired reservations. Also removes the oldest abandoned reservations if their total exceeds `leftBytesMax`.
-        mutating func removeExpired(nowNanoseconds: Int64, leftBytesMax: Int) -> [PendingReservation] {
+        /// Removes and returns expired reservations. Also removes the oldest abandoned reservations if their total exceeds `abandonedBytesMax`.
+        mutating func removeExpired(nowNanoseconds: Int64, abandonedBytesMax: Int) -> [PendingReservation] {
             var expired: [PendingReservation] = [], kept = Deque<PendingReservation>(), abandonedBytes = 0
             for reservation in waiting.reversed() {
                 let wasAbandoned = reservation.isAbandoned?() == true
                 if wasAbandoned { abandonedBytes += reservation.bytes }
-                if reservation.deadlineNanoseconds <= nowNanoseconds || (wasAbandoned && abandonedBytes > leftBytesMax) {
+                if reservation.deadlineNanoseconds <= nowNanoseconds || (wasAbandoned && abandonedBytes > abandonedBytesMax) {
                     expired.append(reservation)
                 } else {
                     kept.prepend(reservation)
@@ -66,39 +66,39 @@ extension PeerConnection {
         }
     }
 
-    /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``releaseReservation(room:)``.
+    /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``releaseReservation(bytes:)``.
     /// - Parameters:
     ///   - isRetainedByQueue: Whether only this queue keeps the value in memory. Such values have their own limit.
-    ///   - isAbandoned: See ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
+    ///   - isAbandoned: See ``call(nowNanoseconds:deadlineNanoseconds:largeValues:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
     /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
-    func room(
+    func reserveForRequest(
         for bytes: Int, isRetainedByQueue: Bool, isAbandoned: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64
     ) async -> PeerCallError? {
         let reservationID = state.withLock { state in
-            state.transfers &+= 1
-            return ReservationID.call(state.transfers)
+            state.lastTransferID &+= 1
+            return ReservationID.call(state.lastTransferID)
         }
         return await withTaskCancellationHandler {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<PeerCallError?, Never>) in
-                wait(
+                enqueueReservation(
                     PendingReservation(
                         id: reservationID, bytes: bytes, isRetainedByQueue: isRetainedByQueue, isAbandoned: isAbandoned,
                         deadlineNanoseconds: deadlineNanoseconds
                     ) {
                         continuation.resume(returning: $0)
                     })
-                if Task.isCancelled { withdraw(reservationID) }
+                if Task.isCancelled { cancelReservation(reservationID) }
             }
         } onCancel: {
-            withdraw(reservationID)
+            cancelReservation(reservationID)
         }
     }
 
-    /// Reserves memory for a large response in FIFO order. Then calls `body`, which must respond and call ``releaseReservation(room:)``.
+    /// Reserves memory for a large response in FIFO order. Then calls `body`, which must respond and call ``releaseReservation(bytes:)``.
     /// `body` is not called if the request is cancelled, the connection closes, or the queue is full.
     /// - Parameter isRetainedByQueue: Whether `body` keeps the value in memory. Such responses have their own limit.
     package func reserve(for bytes: Int, request id: UInt64, isRetainedByQueue: Bool, _ body: @escaping @Sendable () -> Void) {
-        wait(
+        enqueueReservation(
             PendingReservation(id: .response(id), bytes: bytes, isRetainedByQueue: isRetainedByQueue, deadlineNanoseconds: .max) {
                 switch $0 {
                 case nil: body()
@@ -108,88 +108,88 @@ extension PeerConnection {
             })
     }
 
-    private func wait(_ reservation: PendingReservation) {
+    private func enqueueReservation(_ reservation: PendingReservation) {
         let refusal: PeerCallError? = state.withLock { state in
             if state.isClosed { return .unreachable }
-            if case .call = reservation.id, state.ending.deadline != nil { return .unreachable }
-            if state.room.waiting.count >= limits.requestsMax { return .overloaded }
-            if reservation.isRetainedByQueue, state.room.retainedBytes + reservation.bytes > limits.largeBytesMax { return .overloaded }
-            state.room.waiting.append(reservation)
+            if case .call = reservation.id, state.closeState.deadline != nil { return .unreachable }
+            if state.budget.waiting.count >= limits.requestsMax { return .overloaded }
+            if reservation.isRetainedByQueue, state.budget.retainedBytes + reservation.bytes > limits.largeBytesMax { return .overloaded }
+            state.budget.waiting.append(reservation)
             return nil
         }
-        if let refusal { reservation.completion(refusal) } else { admit() }
+        if let refusal { reservation.completion(refusal) } else { grantReservations() }
     }
 
     /// Releases a reservation. Either the value has been enqueued, which is accounted for separately, or it will not be sent.
-    package func releaseReservation(room bytes: Int) {
-        state.withLock { $0.room.bytes -= bytes }
-        admit()
+    package func releaseReservation(bytes: Int) {
+        state.withLock { $0.budget.bytes -= bytes }
+        grantReservations()
     }
 
     /// Grants reservations in FIFO order while they fit.
-    func admit() {
+    func grantReservations() {
         while true {
             let next: PendingReservation? = state.withLock { state in
-                guard !state.room.isAdmitting, let first = state.room.waiting.first,
-                    state.room.fits(first.bytes, in: limits.largeBytesMax)
+                guard !state.budget.isGranting, let first = state.budget.waiting.first,
+                    state.budget.fits(first.bytes, in: limits.largeBytesMax)
                 else { return nil }
-                state.room.bytes += first.bytes
-                state.room.isAdmitting = true
-                return state.room.waiting.removeFirst()
+                state.budget.bytes += first.bytes
+                state.budget.isGranting = true
+                return state.budget.waiting.removeFirst()
             }
             guard let next else { return }
             next.completion(nil)
-            state.withLock { $0.room.isAdmitting = false }
+            state.withLock { $0.budget.isGranting = false }
         }
     }
 
-    private func withdraw(_ reservationID: ReservationID) {
-        guard let reservation = state.withLock({ $0.room.take(reservationID) }) else { return }
+    private func cancelReservation(_ reservationID: ReservationID) {
+        guard let reservation = state.withLock({ $0.budget.take(reservationID) }) else { return }
         reservation.completion(.cancelled)
-        admit()  // The next waiter may fit now.
+        grantReservations()  // The next waiter may fit now.
     }
 
     /// Stops sending a large response because the peer has cancelled the request.
     func drop(response id: UInt64) {
         let (reservation, isSending): (PendingReservation?, Bool) = state.withLock { state in
-            if state.room.isEmpty { return (nil, false) }
-            return (state.room.take(.response(id)), stopSending(id, isResponse: true, &state))
+            if state.budget.isEmpty { return (nil, false) }
+            return (state.budget.take(.response(id)), stopSending(id, isResponse: true, &state))
         }
         reservation?.completion(.cancelled)
-        if reservation != nil || isSending { admit() }
+        if reservation != nil || isSending { grantReservations() }
     }
 
     /// Stops sending a value that no caller is waiting for. The lock must be held.
     /// - Returns: Whether the value was being sent, in which case its memory has been released.
     @discardableResult
     func stopSending(_ id: UInt64, isResponse: Bool, _ state: inout State) -> Bool {
-        let index = state.large.firstIndex { $0.id == id && $0.isResponse == isResponse && !$0.mustSend }
+        let index = state.largeValues.firstIndex { $0.id == id && $0.isResponse == isResponse && !$0.mustSend }
         guard let index else { return false }
-        state.room.bytes -= state.large.remove(at: index).bytes
+        state.budget.bytes -= state.largeValues.remove(at: index).bytes
         return true
     }
 
     /// Queues a value to be sent in chunks. The lock must be held.
     func enqueue(_ value: ByteBuffer, id: UInt64, isResponse: Bool, mustSend: Bool = false, _ state: inout State) {
-        state.large.append(LargeValue(id: id, isResponse: isResponse, mustSend: mustSend, bytes: value.readableBytes, rest: value))
-        state.room.bytes += value.readableBytes
+        state.largeValues.append(LargeValue(id: id, isResponse: isResponse, mustSend: mustSend, bytes: value.readableBytes, unsent: value))
+        state.budget.bytes += value.readableBytes
     }
 
     /// Encodes the next chunk if the window allows it. Values are sent one at a time, so that each completes and frees its memory as early
     /// as possible. Requests and responses alternate, so that writes do not wait behind all reads. The lock must be held.
     /// - Returns: Whether this was the value's last chunk, in which case its memory has been released.
     func appendChunk(_ state: inout State) -> Bool {
-        guard state.window.isOpen, !state.large.isEmpty else { return false }
-        let index = state.large.firstIndex { $0.isResponse != state.lastChunkWasResponse } ?? 0
-        let (id, isResponse) = (state.large[index].id, state.large[index].isResponse)
+        guard state.window.isOpen, !state.largeValues.isEmpty else { return false }
+        let index = state.largeValues.firstIndex { $0.isResponse != state.lastChunkWasResponse } ?? 0
+        let (id, isResponse) = (state.largeValues[index].id, state.largeValues[index].isResponse)
         state.lastChunkWasResponse = isResponse
-        let count = min(state.large[index].rest.readableBytes, WireLimits.chunkBytes)
-        if let chunk = state.large[index].rest.readSlice(length: count) {
-            state.window.sent(at: ClusterClock.monotonicNanoseconds, isWhole: count == WireLimits.chunkBytes)
+        let count = min(state.largeValues[index].unsent.readableBytes, WireLimits.chunkBytes)
+        if let chunk = state.largeValues[index].unsent.readSlice(length: count) {
+            state.window.sent(at: ClusterClock.monotonicNanoseconds, isFullSize: count == WireLimits.chunkBytes)
             chunk.withUnsafeReadableBytes { state.frames.append(chunk: $0, id: id, isResponse: isResponse) }
         }
-        if state.large[index].rest.readableBytes > 0 { return false }
-        state.room.bytes -= state.large.remove(at: index).bytes
+        if state.largeValues[index].unsent.readableBytes > 0 { return false }
+        state.budget.bytes -= state.largeValues.remove(at: index).bytes
         return true
     }
 }

@@ -8,20 +8,20 @@ extension PeerConnection {
     func closed() {
         let waiters = state.withLock { state in
             state.isClosed = true
-            state.direct = nil
-            state.large.removeAll()
+            state.directSocket = nil
+            state.largeValues.removeAll()
             return takeAllWaiting(&state)
         }
-        end(waiters)
+        failWaiters(waiters)
     }
 
     /// The lock must be held.
     func takeAllWaiting(_ state: inout State) -> (calls: [PendingCall], reservations: Deque<PendingReservation>) {
-        defer { state.room.waiting.removeAll() }
-        return (state.table.takeAll(), state.room.waiting)
+        defer { state.budget.waiting.removeAll() }
+        return (state.table.takeAll(), state.budget.waiting)
     }
 
-    func end(_ waiting: (calls: [PendingCall], reservations: Deque<PendingReservation>)) {
+    func failWaiters(_ waiting: (calls: [PendingCall], reservations: Deque<PendingReservation>)) {
         for call in waiting.calls { call.resume(returning: .failure(.closed)) }
         for reservation in waiting.reservations { reservation.completion(.unreachable) }
     }
@@ -38,13 +38,13 @@ extension PeerConnection {
                 state.frames.append(cancel: id)
                 stopSending(id, isResponse: false, &state)
             }
-            let waitingSince = state.stalledSince ?? (state.large.isEmpty ? nil : state.window.waitingSince)
+            let waitingSince = state.stalledSince ?? (state.largeValues.isEmpty ? nil : state.window.waitingSince)
             let isStalled = waitingSince.map { nowNanoseconds - $0 > limits.writeTimeout.nanosecondsSaturating } ?? false
-            let expiredReservations = state.room.removeExpired(nowNanoseconds: nowNanoseconds, leftBytesMax: limits.largeBytesMax)
+            let expiredReservations = state.budget.removeExpired(nowNanoseconds: nowNanoseconds, abandonedBytesMax: limits.largeBytesMax)
             return (expired, expiredReservations, isStalled, sendLivenessProbe(&state, nowNanoseconds))
         }
         for reservation in expiredReservations { reservation.completion(.overloaded) }
-        if !expiredReservations.isEmpty || !expired.isEmpty { admit() }
+        if !expiredReservations.isEmpty || !expired.isEmpty { grantReservations() }
         for (_, waiter) in expired { waiter.resume(returning: .failure(.timedOut)) }
         if isStalled { giveUp() } else if !expired.isEmpty || shouldProbe { flush() }
         advanceClose()
@@ -59,9 +59,9 @@ extension PeerConnection {
                 || state.table.needsProbe(lastReceived: state.lastReceivedNanoseconds, now: nowNanoseconds)
         else { return false }
         state.lastProbeNanoseconds = nowNanoseconds
-        state.transfers &+= 1
+        state.lastTransferID &+= 1
         var probe = WireRequest(kind: .readClock, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-        probe.id = 1 << 63 | state.transfers
+        probe.id = 1 << 63 | state.lastTransferID
         state.frames.append(probe)
         return true
     }

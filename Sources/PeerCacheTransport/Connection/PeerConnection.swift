@@ -16,27 +16,27 @@ package final class PeerConnection: Sendable {
         var gossip = GossipQueue()
         var frames: OutboundFrames
         var table: RequestTable<PendingCall>
-        var large = Deque<LargeValue>()
+        var largeValues = Deque<LargeValue>()
         /// Whether the last chunk sent belonged to a response.
         var lastChunkWasResponse = false
-        var room = LargeValueBudget()
+        var budget = LargeValueBudget()
         var window = ChunkWindow()
         /// The number of received chunks that have not been acknowledged yet.
         var chunksAcknowledged = 0
         var isFlushScheduled = false
         /// The socket for direct writes while few requests are in flight. `nil` after closing, and when file descriptors are scarce.
-        var direct: DirectSocket?
+        var directSocket: DirectSocket?
         /// The number of responses in the most recent read.
-        var answersRead = 0
+        var responsesRead = 0
         /// Whether the channel may have buffered bytes that the socket has not accepted yet.
-        var mayHoldBytes = true
+        var mayHaveBufferedBytes = true
         /// The remainder of a partial direct write, which must be sent before anything else.
         var partialWrite: ByteBuffer?
         /// `true` between ``PeerConnection/readStarted()`` and ``PeerConnection/readEnded()``.
         var isReading = false
         var isClosed = false
         var stalledSince: Int64?
-        var hasGivenUp = false
+        var hasTimedOut = false
         var lastReceivedNanoseconds: Int64
         var lastProbeNanoseconds: Int64 = .min
         /// Whether the peer has sent nothing for `unresponsiveTimeout`. This is decided on the event loop, after reading, so that a pause
@@ -48,8 +48,8 @@ package final class PeerConnection: Sendable {
         var gossipQueued = 0
         var gossipQueuedPeak = 0
         /// A counter for the IDs of transfers, reservations and probes that are not in the request table.
-        var transfers: UInt64 = 0
-        var ending = CloseState()
+        var lastTransferID: UInt64 = 0
+        var closeState = CloseState()
 
         /// The unanswered liveness probe, if there is one.
         var silence: SilenceLimit.Silence? {
@@ -78,7 +78,7 @@ package final class PeerConnection: Sendable {
     private let usesTLS: Bool
     package let limits: ConnectionLimits
     let clock: ClusterClock
-    package let traffic = LinkTraffic()
+    package let traffic = TrafficCounters()
     let state: Lock<State>
 
     /// Must be called on the event loop.
@@ -98,7 +98,7 @@ package final class PeerConnection: Sendable {
         state = Lock(
             State(
                 frames: OutboundFrames(hasLegacyTags: record.hasLegacyTags), table: RequestTable(countMax: limits.requestsMax),
-                direct: direct, lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds))
+                directSocket: direct, lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds))
     }
 
     /// Whether the traffic is unencrypted, so that it can be read on the network.
@@ -127,7 +127,7 @@ package final class PeerConnection: Sendable {
     ) async -> Result<PeerResponse, PeerCallError> {
         if Task.isCancelled, !mustSend { return .failure(.cancelled) }
         if let large {
-            let refusal = await room(
+            let refusal = await reserveForRequest(
                 for: large.readableBytes, isRetainedByQueue: mustSend, isAbandoned: isAbandoned, deadlineNanoseconds: deadlineNanoseconds)
             if let refusal { return .failure(refusal) }
         }
@@ -143,7 +143,7 @@ package final class PeerConnection: Sendable {
                     registered.store(id, ordering: .relaxed)
                     encode(id, &frames)
                 }
-                if let large { releaseReservation(room: large.readableBytes) }
+                if let large { releaseReservation(bytes: large.readableBytes) }
                 if needsFlush { scheduleFlush() }
                 if let refusal { continuation.resume(returning: .failure(refusal)) } else if Task.isCancelled { giveUp(registered) }
             }
@@ -175,7 +175,7 @@ package final class PeerConnection: Sendable {
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) -> (refusal: PeerCallError?, schedulesFlush: Bool) {
         state.withLock { state in
-            guard !state.isClosed, state.ending.deadline == nil else { return (.unreachable, false) }
+            guard !state.isClosed, state.closeState.deadline == nil else { return (.unreachable, false) }
             if failsFastIfUnresponsive, state.isUnresponsive { return (.timedOut, false) }
             if let silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds { return (.timedOut, false) }
             // Backdate the request, so that it fails as soon as the peer becomes unresponsive.
@@ -197,14 +197,14 @@ package final class PeerConnection: Sendable {
     package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
         let (isQueued, needsFlush): (Bool, Bool) = state.withLock { state in
             // The peer reads nothing after a goodbye.
-            guard !state.isClosed, !state.ending.hasSentGoodbye, hasRoom(state) else { return (false, false) }
+            guard !state.isClosed, !state.closeState.hasSentGoodbye, hasRoom(state) else { return (false, false) }
             // Chunks need their own ID, even though no response is expected.
             var id: UInt64 = 0
             if let large {
                 // This method cannot wait, so the value skips the queue and may exceed the limit by its own size.
-                guard state.room.bytes < limits.largeBytesMax else { return (false, false) }
-                state.transfers &+= 1
-                id = 1 << 63 | state.transfers
+                guard state.budget.bytes < limits.largeBytesMax else { return (false, false) }
+                state.lastTransferID &+= 1
+                id = 1 << 63 | state.lastTransferID
                 enqueue(large, id: id, isResponse: false, &state)
             }
             encode(id, &state.frames)
@@ -253,11 +253,11 @@ package final class PeerConnection: Sendable {
 
     /// Closes the connection because the peer is not reading. The membership protocol treats this as a timeout, not as a crash.
     func giveUp() {
-        state.withLock { $0.hasGivenUp = true }
+        state.withLock { $0.hasTimedOut = true }
         channel.close(promise: nil)
     }
 
-    var hasGivenUp: Bool { state.withLock { $0.hasGivenUp } }
+    var hasTimedOut: Bool { state.withLock { $0.hasTimedOut } }
 
     // MARK: Called by the channel handler
 
@@ -269,7 +269,7 @@ package final class PeerConnection: Sendable {
             state.isUnresponsive = false
             state.unansweredNanoseconds = 0
             state.isReading = true
-            state.answersRead = 0
+            state.responsesRead = 0
             state.isFlushScheduled = true
         }
     }
@@ -293,11 +293,11 @@ package final class PeerConnection: Sendable {
     }
 
     /// Whether a caller is still waiting for the response to this request.
-    func awaits(_ id: UInt64) -> Bool { state.withLock { $0.table.isWaiting(id) } }
+    func isAwaitingResponse(_ id: UInt64) -> Bool { state.withLock { $0.table.isWaiting(id) } }
 
     func complete(_ id: UInt64, _ result: CallResult) {
         let waiter = state.withLock { state in
-            state.answersRead += 1
+            state.responsesRead += 1
             return state.table.take(id)
         }
         waiter?.resume(returning: result)
@@ -329,7 +329,7 @@ package final class PeerConnection: Sendable {
             state.frames.append(cancel: id)
             return (waiter, beginFlush(&state), stopSending(id, isResponse: false, &state))
         }
-        if freesBudget { admit() }
+        if freesBudget { grantReservations() }
         if needsFlush { scheduleFlush() }
         waiter?.resume(returning: .failure(.cancelled))
     }
@@ -339,7 +339,7 @@ package final class PeerConnection: Sendable {
 }
 
 /// Thread-safe traffic counters for the lifetime of one connection, used for metrics.
-package final class LinkTraffic: Sendable {
+package final class TrafficCounters: Sendable {
     private let callCount = Atomic<UInt64>(0)
     private let callTime = Atomic<UInt64>(0)
     private let sent = Atomic<UInt64>(0)
@@ -350,7 +350,7 @@ package final class LinkTraffic: Sendable {
     package var sentBytes: UInt64 { sent.load(ordering: .relaxed) }
     package var receivedBytes: UInt64 { received.load(ordering: .relaxed) }
 
-    package func called(nanoseconds: Int64) {
+    package func recordCall(nanoseconds: Int64) {
         callCount.wrappingAdd(1, ordering: .relaxed)
         callTime.wrappingAdd(UInt64(max(0, nanoseconds)), ordering: .relaxed)
     }

@@ -25,9 +25,9 @@ package struct PeerResponse: Sendable {
     package var stamp = Stamp.zero
     package var placement: UInt64 = 0
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
-    package var near: UInt64 = 0
+    package var invalidationNumber: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
-    package var copiedThrough: UInt64 = 0
+    package var replicatedThrough: UInt64 = 0
     /// See ``WireResponse``.
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.
@@ -59,8 +59,8 @@ package struct PeerResponse: Sendable {
         ttlMilliseconds = wire.ttlMilliseconds
         stamp = wire.stamp
         placement = wire.placement
-        near = wire.near
-        copiedThrough = wire.replicatedThrough
+        invalidationNumber = wire.near
+        replicatedThrough = wire.replicatedThrough
         miss = wire.miss
         sourceVersion = wire.sourceVersion
         guard wire.message.count > 0 || wire.tags.count > 0 || wire.lease != 0 else { return }

@@ -18,7 +18,7 @@ package final class FrameSealer: Sendable {
     package var number: UInt64 { state.withLock { $0.number } }
 
     /// Assigns the next numbers to the frames. Calls must be made in send order, but the encryption can happen later.
-    package func number(_ frames: consuming ByteBuffer) -> OutgoingFrames {
+    package func number(_ frames: consuming ByteBuffer) -> NumberedFrames {
         let count = frames.frameCount
         let sealing: (epoch: FrameEpoch, number: UInt64) = state.withLock { state in
             let number = state.number
@@ -26,22 +26,22 @@ package final class FrameSealer: Sendable {
             state.epoch = state.epoch.reaching(number)
             return (state.epoch, number)
         }
-        return OutgoingFrames(frames: frames, count: count, sealing: sealing)
+        return NumberedFrames(frames: frames, count: count, sealing: sealing)
     }
 }
 
 extension FrameSealer? {
     /// Like ``FrameSealer/number(_:)``. If the sealer is `nil`, the frames stay unencrypted.
-    func number(_ frames: consuming ByteBuffer) -> OutgoingFrames {
-        guard let self else { return OutgoingFrames(frames: frames, count: 0, sealing: nil) }
+    func number(_ frames: consuming ByteBuffer) -> NumberedFrames {
+        guard let self else { return NumberedFrames(frames: frames, count: 0, sealing: nil) }
         return self.number(frames)
     }
 }
 
 /// Frames that a connection has dequeued and numbered, so that they can be encrypted outside its lock.
-package struct OutgoingFrames: Sendable {
+package struct NumberedFrames: Sendable {
     /// Bytes to send unchanged before the frames.
-    var ahead: ByteBuffer?
+    var prefix: ByteBuffer?
     private var frames: ByteBuffer
     private let count: Int
     private let sealing: (epoch: FrameEpoch, number: UInt64)?
@@ -55,13 +55,13 @@ package struct OutgoingFrames: Sendable {
     /// Wraps bytes that need no further encryption.
     init(ready bytes: ByteBuffer) {
         self.init(frames: ByteBuffer(), count: 0, sealing: nil)
-        ahead = bytes
+        prefix = bytes
     }
 
     /// Returns the bytes to write to the socket. The frames are encrypted in place if their buffer is uniquely referenced.
     package consuming func sealed() -> ByteBuffer {
         encrypt()
-        guard var all = ahead else { return frames }
+        guard var all = prefix else { return frames }
         all.writeImmutableBuffer(frames)
         return all
     }

@@ -10,12 +10,12 @@ package struct ValueAssembly {
         case request(StoredRequest)
         case response(PeerResponse)
     }
-    package struct Complete {
+    package struct CompleteValue {
         package var id: UInt64
         package var header: Header
         package var value: ByteBuffer
     }
-    private struct Part {
+    private struct PartialValue {
         let id: UInt64
         let header: Header
         let bytes: Int
@@ -25,7 +25,7 @@ package struct ValueAssembly {
         var isResponse: Bool { if case .response = header { true } else { false } }
     }
 
-    private var parts: [Part] = []
+    private var partialValues: [PartialValue] = []
     private var byteCount = 0
     private let limits: ConnectionLimits
 
@@ -34,25 +34,26 @@ package struct ValueAssembly {
     /// Starts assembling a value of `bytes` bytes. Returns `false` if the value is rejected, in which case its chunks are ignored.
     package mutating func begin(id: UInt64, header: Header, bytes: UInt64, nowNanoseconds: Int64) -> Bool {
         guard let bytes = Int(exactly: bytes), bytes > 0, bytes <= limits.valueBytesMax else { return false }
-        let part = Part(id: id, header: header, bytes: bytes, startedNanoseconds: nowNanoseconds)
+        let part = PartialValue(id: id, header: header, bytes: bytes, startedNanoseconds: nowNanoseconds)
         guard index(id: id, isResponse: part.isResponse) == nil, bytes <= limits.assemblyBytesMax - byteCount else { return false }
-        if !part.isResponse, parts.count(where: { !$0.isResponse }) >= limits.assembliesMax { return false }
+        if !part.isResponse, partialValues.count(where: { !$0.isResponse }) >= limits.assembliesMax { return false }
         byteCount += bytes
-        parts.append(part)
+        partialValues.append(part)
         return true
     }
 
     /// Adds a chunk, and returns the value once it is complete. Chunks of rejected or expired values are ignored.
-    package mutating func add(_ chunk: UnsafeRawBufferPointer, id: UInt64, isResponse: Bool) throws(WireError) -> Complete? {
+    package mutating func add(_ chunk: UnsafeRawBufferPointer, id: UInt64, isResponse: Bool) throws(WireError) -> CompleteValue? {
         guard let index = index(id: id, isResponse: isResponse) else { return nil }
-        guard chunk.count <= WireLimits.chunkBytes, chunk.count <= parts[index].bytes - parts[index].value.readableBytes else {
+        guard chunk.count <= WireLimits.chunkBytes, chunk.count <= partialValues[index].bytes - partialValues[index].value.readableBytes
+        else {
             throw .badChunk
         }
-        parts[index].value.writeInPieces(chunk)
-        guard parts[index].value.readableBytes == parts[index].bytes else { return nil }
-        let part = parts.remove(at: index)
+        partialValues[index].value.writeInPieces(chunk)
+        guard partialValues[index].value.readableBytes == partialValues[index].bytes else { return nil }
+        let part = partialValues.remove(at: index)
         byteCount -= part.bytes
-        return Complete(id: id, header: part.header, value: part.value)
+        return CompleteValue(id: id, header: part.header, value: part.value)
     }
 
     /// Drops the value of a cancelled request. Replicated writes are kept, because they must be applied even if the caller gives up.
@@ -64,22 +65,22 @@ package struct ValueAssembly {
     }
 
     /// Drops the partial responses whose IDs match the condition.
-    package mutating func dropAnswers(where condition: (UInt64) -> Bool) { remove { $0.isResponse && condition($0.id) } }
+    package mutating func dropResponses(where condition: (UInt64) -> Bool) { remove { $0.isResponse && condition($0.id) } }
 
     package mutating func expire(nowNanoseconds: Int64) {
         let limit = limits.assemblyTimeout.nanosecondsSaturating
         remove { nowNanoseconds - $0.startedNanoseconds > limit }
     }
 
-    private mutating func remove(where condition: (Part) -> Bool) {
-        parts.removeAll { part in
+    private mutating func remove(where condition: (PartialValue) -> Bool) {
+        partialValues.removeAll { part in
             guard condition(part) else { return false }
             byteCount -= part.bytes
             return true
         }
     }
 
-    private func index(id: UInt64, isResponse: Bool) -> Int? { parts.firstIndex { $0.id == id && $0.isResponse == isResponse } }
+    private func index(id: UInt64, isResponse: Bool) -> Int? { partialValues.firstIndex { $0.id == id && $0.isResponse == isResponse } }
 }
 
 /// A copy of a request's header, which `ValueAssembly` keeps while the value arrives in chunks.

@@ -87,7 +87,7 @@ extension Cryptography {
 
     private static func digest(_ name: String, _ bytes: [UInt8], byteCount: Int) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: byteCount) { digest, count in
-            need(peercache_digest(name, bytes, bytes.count, digest.baseAddress))
+            require(peercache_digest(name, bytes, bytes.count, digest.baseAddress))
             count = byteCount
         }
     }
@@ -96,7 +96,7 @@ extension Cryptography {
         SecretBytes(count: 32) { code in
             key.withUnsafeBytes { key in
                 message.withUnsafeBytes {
-                    need(peercache_hmac_sha256(key.baseAddress, key.count, $0.baseAddress, $0.count, code.baseAddress))
+                    require(peercache_hmac_sha256(key.baseAddress, key.count, $0.baseAddress, $0.count, code.baseAddress))
                 }
             }
         }
@@ -104,7 +104,7 @@ extension Cryptography {
 
     /// Traps on failure, because it is unsafe to continue with an all-zero hash or key. No input can cause a failure. It occurs only if
     /// memory runs out or ``check()`` was skipped.
-    private static func need(_ succeeded: Bool) { if !succeeded { preconditionFailure("libcrypto is out of memory") } }
+    private static func require(_ succeeded: Bool) { if !succeeded { preconditionFailure("libcrypto is out of memory") } }
 
     /// Computes the shared secret from two 32-byte keys. Returns `nil` if the public key would make it zero.
     static func x25519(_ privateKey: SecretBytes, _ publicKey: some Collection<UInt8>) -> SecretBytes? {

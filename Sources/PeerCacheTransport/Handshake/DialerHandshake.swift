@@ -41,13 +41,13 @@ package struct DialerHandshake: Sendable {
         guard answer.keyID == candidate.keyID, answer.id != .none, configuration.versions.contains(answer.version),
             answer.cipher == configuration.ciphers.intersection(.aes256GCM)
         else { throw .malformed }
-        let proof = try prove(answer, candidate)
+        let proof = try authenticate(answer, candidate)
         let result = HandshakeResult(
             peer: answer.id, role: .peer, version: answer.version, frameKeys: proof.keys, firstFrame: configuration.firstFrame)
         return (proof.finish, result)
     }
 
-    private func prove(
+    private func authenticate(
         _ answer: AnswerMessage, _ candidate: HandshakeConfiguration.Candidate
     ) throws(HandshakeError) -> (finish: [UInt8], keys: FrameKeys?) {
         guard !configuration.isInsecure else {

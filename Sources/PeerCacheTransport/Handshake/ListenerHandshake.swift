@@ -30,13 +30,13 @@ package struct ListenerHandshake: Sendable {
     }
 
     /// Whether answering requires a key agreement, which the caller must rate-limit.
-    package var needsAgreement: Bool { !configuration.isInsecure }
+    package var needsKeyAgreement: Bool { !configuration.isInsecure }
 
     /// Runs the checks that need no X25519 work, and returns the rejection or `nil` if they pass. Call this before the key agreement rate
     /// limiter, so that clients without a valid key ID cannot use up the rate limit.
     /// - Complexity: A few comparisons. It allocates only for a rejection.
     package func refusal(of bytes: [UInt8]) -> ListenerStep? {
-        guard case .failure(let error) = screen(bytes) else { return nil }
+        guard case .failure(let error) = validate(bytes) else { return nil }
         return Self.rejection(for: error)
     }
 
@@ -47,7 +47,7 @@ package struct ListenerHandshake: Sendable {
         let previousState = state
         state = .ended
         guard case .waitingForHello = previousState else { return .close(.outOfOrder) }
-        do { return .answer(try answer(screen(bytes).get())) } catch { return Self.rejection(for: error) }
+        do { return .answer(try answer(validate(bytes).get())) } catch { return Self.rejection(for: error) }
     }
 
     private static func rejection(for error: HandshakeError) -> ListenerStep {
@@ -67,7 +67,7 @@ package struct ListenerHandshake: Sendable {
     }
 
     /// A hello that has passed the cheap checks.
-    private struct Screened {
+    private struct ValidatedHello {
         let hello: HelloMessage
         let candidate: HandshakeConfiguration.Candidate
         let role: PeerRole
@@ -75,7 +75,7 @@ package struct ListenerHandshake: Sendable {
         let cipher: FrameCiphers
     }
 
-    private func screen(_ bytes: [UInt8]) -> Result<Screened, HandshakeError> {
+    private func validate(_ bytes: [UInt8]) -> Result<ValidatedHello, HandshakeError> {
         guard let hello = HelloMessage(bytes) else { return .failure(.malformed) }
         // Check this first, so that a client without the secret learns nothing else. Key IDs are public, so timing does not matter.
         guard let candidate = configuration.candidates.first(where: { $0.keyID == hello.keyID }) else { return .failure(.refused(.secret)) }
@@ -86,10 +86,10 @@ package struct ListenerHandshake: Sendable {
         guard hello.id != .none, let role = hello.role else { return .failure(.malformed) }
         let cipher = configuration.ciphers.intersection(hello.ciphers).intersection(.aes256GCM)
         guard configuration.isInsecure || !cipher.isEmpty else { return .failure(.refused(.version)) }
-        return .success(Screened(hello: hello, candidate: candidate, role: role, version: high, cipher: cipher))
+        return .success(ValidatedHello(hello: hello, candidate: candidate, role: role, version: high, cipher: cipher))
     }
 
-    private mutating func answer(_ screened: Screened) throws(HandshakeError) -> [UInt8] {
+    private mutating func answer(_ screened: ValidatedHello) throws(HandshakeError) -> [UInt8] {
         let hello = screened.hello
         let localEntropy = entropy(!configuration.isInsecure)
         var answer = AnswerMessage(

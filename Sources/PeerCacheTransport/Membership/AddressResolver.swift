@@ -26,7 +26,7 @@ package struct AddressResolutionError: Error, Sendable, CustomStringConvertible 
         (self.host, self.reason, self.isNameUnknown) = (host, reason, isNameUnknown)
     }
 
-    fileprivate static func noAnswer(_ host: String) -> AddressResolutionError {
+    fileprivate static func timedOut(_ host: String) -> AddressResolutionError {
         AddressResolutionError(host: host, reason: "the lookup timed out", isNameUnknown: false)
     }
 }
@@ -64,7 +64,7 @@ package enum AddressResolver {
             case .success: nil
             case .failure(let error as AddressResolutionError): error
             case .failure(let error): AddressResolutionError(host: host.host, reason: "\(error)", isNameUnknown: false)
-            case nil: .noAnswer(host.host)
+            case nil: .timedOut(host.host)
             }
         }
         guard var error = errors.first(where: { !$0.isNameUnknown }) ?? (addresses.isEmpty ? errors.first : nil) else { return addresses }
@@ -80,7 +80,7 @@ package enum AddressResolver {
     ) async throws -> [PeerAddress] {
         let deadline = ContinuousClock.now + limit
         let results = await runConcurrently([name], until: deadline) { try records(of: $0, serverPort) }
-        guard let targets = try results.first??.get() else { throw AddressResolutionError.noAnswer(name) }
+        guard let targets = try results.first??.get() else { throw AddressResolutionError.timedOut(name) }
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
@@ -119,10 +119,10 @@ package enum AddressResolver {
         guard found >= 0 else {
             throw AddressResolutionError(host: name, reason: reason.map { String(cString: $0) } ?? "unknown", isNameUnknown: found == -2)
         }
-        return records.prefix(min(Int(found), servicesMax)).map { PeerAddress(host: text($0), port: $0.port) }
+        return records.prefix(min(Int(found), servicesMax)).map { PeerAddress(host: targetName($0), port: $0.port) }
     }
 
-    private static func text(_ record: peercache_service) -> String {
+    private static func targetName(_ record: peercache_service) -> String {
         withUnsafeBytes(of: record.target) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
@@ -130,7 +130,7 @@ package enum AddressResolver {
     private static let unknownNames: [CInt] = [EAI_NONAME, EAI_NODATA]
     #else
     /// `EAI_NODATA` means that the name has no address. It is -5 in both glibc and musl, but Swift does not import this GNU extension.
-    private static let unknownNames: [CInt] = [EAI_NONAME, -5]
+    private static let unknownNameCodes: [CInt] = [EAI_NONAME, -5]
     #endif
 
     package static let systemLookUp: LookUp = { host, port in
@@ -145,7 +145,7 @@ package enum AddressResolver {
         let code = getaddrinfo(host, nil, &hints, &list)
         guard code == 0 else {
             throw AddressResolutionError(
-                host: host, reason: String(cString: gai_strerror(code)), isNameUnknown: unknownNames.contains(code))
+                host: host, reason: String(cString: gai_strerror(code)), isNameUnknown: unknownNameCodes.contains(code))
         }
         defer { freeaddrinfo(list) }
         var found: [PeerAddress] = []

@@ -13,7 +13,7 @@ package final class ConnectionDirectory: Sendable {
         /// The peer IDs of the connections in `all`.
         var peers: [PeerID] = []
         /// The time at which each disconnected peer lost its connection, in monotonic nanoseconds.
-        var lost: [PeerID: Int64] = [:]
+        var disconnectedAt: [PeerID: Int64] = [:]
     }
     private let state = Lock(State())
     /// Signalled when a connection is added. The transport also signals it for other changes to the connections and the member list.
@@ -30,14 +30,14 @@ package final class ConnectionDirectory: Sendable {
     }
 
     /// Returns when the member lost its connection, in monotonic nanoseconds, or `nil` if it is connected or is not a member.
-    package func lostSince(_ peer: PeerID) -> Int64? { state.withLock { $0.byPeer[peer] == nil ? $0.lost[peer] : nil } }
+    package func disconnectedSince(_ peer: PeerID) -> Int64? { state.withLock { $0.byPeer[peer] == nil ? $0.disconnectedAt[peer] : nil } }
 
     /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
     package func updateMembers(_ members: [PeerID], nowNanoseconds: Int64) {
         state.withLock { state in
-            let before = state.lost
-            state.lost = [:]
-            for peer in members where state.byPeer[peer] == nil { state.lost[peer] = before[peer] ?? nowNanoseconds }
+            let before = state.disconnectedAt
+            state.disconnectedAt = [:]
+            for peer in members where state.byPeer[peer] == nil { state.disconnectedAt[peer] = before[peer] ?? nowNanoseconds }
         }
     }
 
@@ -63,7 +63,7 @@ package final class ConnectionDirectory: Sendable {
             state.byID[connection.id] = connection
             guard connection.role == .peer else { return }
             state.byPeer[connection.peer, default: []].append(connection)
-            state.lost[connection.peer] = nil
+            state.disconnectedAt[connection.peer] = nil
             Self.refresh(&state)
         }
         changes.notify()
@@ -96,7 +96,7 @@ package final class ConnectionDirectory: Sendable {
         state.byPeer[connection.peer]?.removeAll { $0 === connection }
         if state.byPeer[connection.peer]?.isEmpty == true {
             state.byPeer[connection.peer] = nil
-            state.lost[connection.peer] = ClusterClock.monotonicNanoseconds
+            state.disconnectedAt[connection.peer] = ClusterClock.monotonicNanoseconds
         }
         refresh(&state)
     }

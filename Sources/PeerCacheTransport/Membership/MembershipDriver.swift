@@ -68,7 +68,7 @@ final class MembershipDriver: Sendable {
             return view
         }
         for effect in effects { transport.perform(effect) }
-        transport.stepped(changed)
+        transport.membershipDidStep(changed)
     }
 
     private func schedule(_ state: inout State, _ now: Instant) {

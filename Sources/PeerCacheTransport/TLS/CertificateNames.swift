@@ -12,7 +12,7 @@ package struct CertificateNames: Sendable {
         }
         var names: Set<String> = []
         for text in texts {
-            guard let name = Self.normal(text.utf8), Self.isPattern(name) else {
+            guard let name = Self.normalized(text.utf8), Self.isPattern(name) else {
                 throw SecurityConfigurationError(
                     message:
                         "security: \"\(text)\" is not a certificate name; use a DNS name such as \"cache.internal\" or \"*.cache.internal\""
@@ -25,14 +25,14 @@ package struct CertificateNames: Sendable {
 
     /// Whether a name from a certificate matches one of the accepted names. O(length).
     package func contains(_ name: some Collection<UInt8>) -> Bool {
-        guard let name = Self.normal(name) else { return false }
+        guard let name = Self.normalized(name) else { return false }
         if names.contains(name) { return true }
         guard let dot = name.firstIndex(of: "."), dot != name.startIndex else { return false }
         return names.contains("*" + name[dot...])
     }
 
     /// Returns the name in lower case and without a trailing dot, or `nil` if its length or characters are invalid for a DNS name.
-    private static func normal(_ name: some Collection<UInt8>) -> String? {
+    private static func normalized(_ name: some Collection<UInt8>) -> String? {
         guard 1...253 ~= name.count else { return nil }
         var bytes = [UInt8](name)
         if bytes.count > 1, bytes.last == UInt8(ascii: ".") { bytes.removeLast() }

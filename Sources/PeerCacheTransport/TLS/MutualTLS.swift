@@ -30,15 +30,15 @@ package struct CertificateFiles: Sendable {
 /// It reloads the certificate files periodically, and keeps using the last set that was valid.
 package final class MutualTLS: Sendable {
     private struct State {
-        var contents: Contents
+        var contents: PEMContents
         var context: NIOSSLContext
         /// The last reload error that was logged, so that it is not logged again.
-        var problem: String?
+        var lastError: String?
     }
     private let files: CertificateFiles
     private let names: CertificateNames
     private let logger: Logger
-    private let period: Duration
+    private let reloadInterval: Duration
     private let state: Lock<State>
 
     /// Reads the files.
@@ -48,28 +48,28 @@ package final class MutualTLS: Sendable {
         _ files: CertificateFiles, logger: Logger, pollingEvery period: Duration = .seconds(10)
     ) throws(SecurityConfigurationError) {
         self.files = files
-        self.period = period
+        self.reloadInterval = period
         self.logger = logger
         names = try CertificateNames(files.names)
-        let contents = try Contents(files)
+        let contents = try PEMContents(files)
         state = Lock(State(contents: contents, context: try contents.context(files, logger)))
     }
 
     /// Reloads the files periodically until cancelled. Reading them for each new connection could block an event loop.
-    package func reloadPeriodically() async { while (try? await ClusterClock.sleep(for: period)) != nil { refresh() } }
+    package func reloadPeriodically() async { while (try? await ClusterClock.sleep(for: reloadInterval)) != nil { reload() } }
 
     /// Reloads changed files without affecting open connections. Invalid files may be partly written, so the next reload retries them.
-    private func refresh() {
+    private func reload() {
         do throws(SecurityConfigurationError) {
-            let contents = try Contents(files)
+            let contents = try PEMContents(files)
             guard contents != state.withLock({ $0.contents }) else { return }
             let context = try contents.context(files, logger)
             state.withLock { $0 = State(contents: contents, context: context) }
             logger.info("Reloaded the certificate files; new connections use them", metadata: ["peercache.file": "\(files.certificate)"])
         } catch {
             let isNew = state.withLock { state in
-                defer { state.problem = error.message }
-                return state.problem != error.message
+                defer { state.lastError = error.message }
+                return state.lastError != error.message
             }
             if isNew {
                 logger.warning(
@@ -81,10 +81,10 @@ package final class MutualTLS: Sendable {
     /// Adds handlers that encrypt the channel and pass on only data from a peer with an accepted certificate. Add the frame handler after
     /// them. Must be called on the event loop.
     /// - Parameter mayAgree: Returns whether the rate limit allows the listener a key agreement with a client at this IP address.
-    func secure(_ channel: any Channel, isDialer: Bool, mayAgree: @escaping (String) -> Bool = { _ in true }) throws {
+    func secure(_ channel: any Channel, isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool = { _ in true }) throws {
         let context = state.withLock { $0.context }
         let pipeline = channel.pipeline.syncOperations
-        try pipeline.addHandler(TLSPreface(isDialer: isDialer, mayAgree: mayAgree))
+        try pipeline.addHandler(TLSPreface(isDialer: isDialer, allowsKeyAgreement: allowsKeyAgreement))
         // `CertificateGate` checks the names instead of NIOSSL, because both sides must check them and peers are dialled by address.
         if isDialer {
             try pipeline.addHandler(NIOSSLClientHandler(context: context, serverHostname: nil))
@@ -96,7 +96,7 @@ package final class MutualTLS: Sendable {
 }
 
 /// The contents of the three PEM files, which are compared to detect a renewal.
-private struct Contents: Equatable {
+private struct PEMContents: Equatable {
     let certificate: [UInt8], key: [UInt8], roots: [UInt8]
 
     init(_ files: CertificateFiles) throws(SecurityConfigurationError) {

@@ -2,7 +2,7 @@ internal import NIOCore
 internal import PeerCacheMembership
 
 /// An error that the TLS handlers fire if the remote end is not a peer of this cluster, or rejects this peer.
-struct LinkRefusal: Error {
+struct TLSRejection: Error {
     let reason: ForeignReason
 }
 
@@ -24,14 +24,16 @@ final class TLSPreface: ChannelInboundHandler {
     typealias OutboundOut = ByteBuffer
 
     private let isDialer: Bool
-    private let mayAgree: (String) -> Bool
-    private var isDone = false, isRefused = false
+    private let allowsKeyAgreement: (String) -> Bool
+    private var isAccepted = false, isRefused = false
 
-    init(isDialer: Bool, mayAgree: @escaping (String) -> Bool) { (self.isDialer, self.mayAgree) = (isDialer, mayAgree) }
+    init(isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool) {
+        (self.isDialer, self.allowsKeyAgreement) = (isDialer, allowsKeyAgreement)
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isRefused { return }
-        if isDone { return context.fireChannelRead(data) }
+        if isAccepted { return context.fireChannelRead(data) }
         let bytes = unwrapInboundIn(data)
         guard let first = bytes.readableBytesView.first else { return }
         guard first == Preface.tls else {
@@ -39,15 +41,15 @@ final class TLSPreface: ChannelInboundHandler {
             if !isDialer {
                 context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: AnswerMessage(refusal: .encryption).bytes)), promise: nil)
             }
-            context.fireErrorCaught(LinkRefusal(reason: first == UInt8(ascii: "H") ? .http : .encryption))
+            context.fireErrorCaught(TLSRejection(reason: first == UInt8(ascii: "H") ? .http : .encryption))
             return context.close(promise: nil)
         }
         // Rate-limit TLS handshakes, because the listener must compute a signature before the client has authenticated.
-        guard isDialer || mayAgree(context.remoteAddress?.ipAddress ?? "") else {
+        guard isDialer || allowsKeyAgreement(context.remoteAddress?.ipAddress ?? "") else {
             isRefused = true
             return context.close(promise: nil)
         }
-        isDone = true
+        isAccepted = true
         context.fireChannelRead(data)
     }
 }
@@ -80,7 +82,7 @@ final class CertificateGate: ChannelInboundHandler {
             // The dialer believes that the TLS handshake succeeded, so send it the reason for the rejection.
             return context.channel.close(after: ByteBuffer(bytes: AnswerMessage(refusal: .certificate).bytes), within: .seconds(1))
         }
-        context.fireErrorCaught(LinkRefusal(reason: .certificate))
+        context.fireErrorCaught(TLSRejection(reason: .certificate))
         context.close(promise: nil)
     }
 
@@ -91,7 +93,7 @@ final class CertificateGate: ChannelInboundHandler {
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         switch error {
         case NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])): break
-        case NIOSSLError.handshakeFailed, BoringSSLError.sslError: context.fireErrorCaught(LinkRefusal(reason: .certificate))
+        case NIOSSLError.handshakeFailed, BoringSSLError.sslError: context.fireErrorCaught(TLSRejection(reason: .certificate))
         case is NIOSSLError, is BoringSSLError: break
         default: context.fireErrorCaught(error)
         }

@@ -223,7 +223,7 @@ import PeerCacheTestTraits
         let names = ["shop-frontend-7d9c5bfb8f-x2x9k", "shop-frontend-7d9c5bfb8f-a1b2c", "<the only one of its kind>"]
         for (index, name) in names.enumerated() { status.members[index].name = name }
         let page = AdminPage(status, now: "")
-        #expect(names.map(page.short) == ["…x2x9k", "…a1b2c", names[2]])
+        #expect(names.map(page.abbreviated) == ["…x2x9k", "…a1b2c", names[2]])
     }
 
     @Test func keysAreParsedInTheSelectedFormat() {

@@ -85,7 +85,7 @@ import PeerCacheTestTraits
                 try await caches[number % 2].set(evil, "the value itself")
                 _ = try await caches[number % 2].get(evil)
             }
-            let path = HTML.path(evil)
+            let path = HTML.percentEncoded(evil)
             var pages = try await [RawRequest.get(port, "/"), RawRequest.get(port, "/caches/\(path)"), RawRequest.get(port, "/metrics")]
             for peer in peers { pages.append(try await RawRequest.get(port, "/peers/\(peer.id)")) }
             let form = "cache=\(path)&form=Text&key=\(path)"

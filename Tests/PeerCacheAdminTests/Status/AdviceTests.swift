@@ -71,7 +71,7 @@ import PeerCacheTestTraits
     @Test func totalHitsAreTheSumOfPerCacheHits() {
         var loaded = CacheTotals(name: "loaded", isStrict: false, copies: 1), sessions = loaded
         (loaded.peer, loaded.loads, sessions.own, sessions.misses) = (100, 60, 50, 50)
-        #expect(ClusterStatus.all([loaded, sessions]).hits == 90)
+        #expect(ClusterStatus.totals([loaded, sessions]).hits == 90)
     }
 
     @Test func ongoingChangesAreListedBeforeAdvice() {

@@ -64,7 +64,7 @@ import PeerCacheTestTraits
             for key in 0..<300 { try await caches[key % 4].set(key, "v") }
             for key in 0..<100 { try await caches[key % 4].remove(key) }
             // For key 299, one of the three voters misses a removal. For key 300, one misses a value.
-            let untyped = caches[0].untyped, stamp = untyped.cluster.mint(above: .zero)
+            let untyped = caches[0].untyped, stamp = untyped.cluster.makeStamp(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
                 let voters = untyped.cluster.table.routing.replicas(untyped.hash(key.keyBytes), copies: 3)
                 return voters.compactMap { voter in caches.first { $0.untyped.cluster.me == voter }?.untyped }

@@ -31,7 +31,7 @@ import PeerCacheTestTraits
             try await eventually("the owner has polled several times") { owner.counters.value(.peerRequests) > requests + 5 }
             #expect(cluster.peers[1].snapshot().journalEntries == 1, "The write must not count as replicated yet.")
 
-            cluster.peers[0].engine.writes.copies.lost(to: replica.me)
+            cluster.peers[0].engine.writes.replication.connectionLost(to: replica.me)
             owner.directory.remove(replaced)
             try await eventually("the replica has copied the slot") { replica.counters.value(.bytesPulled) > pulled }
             try await eventually("the write counts as replicated") { cluster.peers[1].snapshot().journalEntries == 0 }

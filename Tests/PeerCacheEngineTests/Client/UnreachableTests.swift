@@ -97,7 +97,7 @@ import PeerCacheTestTraits
     }
 
     @Test func expiredSealRequestsAreNotAnswered() async throws {
-        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), scheme = try #require(options.scheme)
+        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), scheme = try #require(options.quorumSizes)
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { peer in
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)
         } _: { cluster in

@@ -78,7 +78,7 @@ import PeerCacheTestTraits
             let key = try #require((0..<100).first { !former.cluster.table.routing.isOwned(former.hash($0.keyBytes)) })
             try await caches[1].set(key, "v")
             try await eventually("the replica has the value") { former.storedValue(former.key(key.keyBytes)) != nil }
-            let lease = LoadToken(stamp: former.cluster.mint(above: .zero), placement: 0)
+            let lease = LoadToken(stamp: former.cluster.makeStamp(above: .zero), placement: 0)
             let load = await former.owner.findOrLoad(former.key(key.keyBytes), lease: lease)
             guard case .notServing = load else {
                 Issue.record("\(load)")

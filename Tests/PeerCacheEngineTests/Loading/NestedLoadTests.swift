@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         try await products.expect(1, "old")
         _ = products.untyped.key(1.keyBytes).withView { key in
             ByteBuffer(string: "new").withUnsafeReadableBytes {
-                products.untyped.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.cluster.mint(above: .zero))
+                products.untyped.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.cluster.makeStamp(above: .zero))
             }
         }
         try #require(products.peek(1) == "old")

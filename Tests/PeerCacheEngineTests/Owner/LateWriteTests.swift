@@ -67,13 +67,14 @@ import PeerCacheTestTraits
     /// first attempt finally arrives, the owner must reject it.
     @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
-            let untyped = cache.untyped, first = Stamp(clock: untyped.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
+            let untyped = cache.untyped, first = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0),
+                content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
                 let message = untyped.message(.write(start: begun, fence: fence, usesNear: false), key: key.keyBytes, content: content)
                 // Without a deadline, only the fence can reject the attempt.
                 return try await self.send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: 0)
             }
-            let later = Stamp(clock: untyped.cluster.clock.mint(above: 0), origin: 0)
+            let later = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0)
             #expect(try await send(content, begun: later, fence: first) == .ok)
             try await cache.remove(key)
             #expect(try await send(content, begun: first, fence: .zero) == .notOwner)

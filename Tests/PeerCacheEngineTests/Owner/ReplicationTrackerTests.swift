@@ -19,13 +19,13 @@ import PeerCacheTestTraits
             let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .apply else { return false }
                 stamp.withLock { $0 = request.stamp }
-                peer.engine.writes.copies.tick()
+                peer.engine.writes.replication.tick()
                 connection.respond(WireResponse(id: request.id, status: .ok))
                 return true
             }
             let ignoreWrites: ScriptedPeer.Responder = { request, _ in
                 if request.kind == .readClock, stamp.withLock({ $0 > .zero }) {
-                    progressWhenPolled.withLock { $0 = $0 ?? peer.engine.writes.copies.replicatedThrough }
+                    progressWhenPolled.withLock { $0 = $0 ?? peer.engine.writes.replication.replicatedThrough }
                 }
                 return request.kind == .apply
             }
@@ -54,10 +54,10 @@ import PeerCacheTestTraits
                 let keys = (0..<1_000).filter { peer.cluster.table.routing.isOwned(hash($0)) }.prefix(2)
                 try await eventually("the peer serves the keys") { keys.allSatisfy { peer.engine.replicator.isServing(hash($0)) } }
                 // An unfinished write keeps the tracker from reporting progress.
-                let bufferIndex = peer.engine.writes.copies.beginWrite()
+                let bufferIndex = peer.engine.writes.replication.beginWrite()
                 try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "v") }))
                 #expect(peer.engine.writes.journal.count == 2)
-                peer.engine.writes.copies.ended(bufferIndex)
+                peer.engine.writes.replication.endWrite(bufferIndex)
                 try await eventually("the journal is empty") { peer.engine.writes.journal.count == 0 }
             }
         }

@@ -97,14 +97,14 @@ import PeerCacheTestTraits
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfItsRemoval() async throws {
         try await duringTakeover { old, newcomer, keys in
-            Self.rows(newcomer).untyped.clearLocally(upTo: newcomer.cluster.mint(above: .zero))
+            Self.rows(newcomer).untyped.clearLocally(upTo: newcomer.cluster.makeStamp(above: .zero))
             for key in keys { try await Self.rows(old).expect(key, nil) }
         }
     }
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfTheRemovalOfItsTag() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let cache = Self.rows(old).untyped, clock = newcomer.cluster.mint(above: .zero).clock
+            let cache = Self.rows(old).untyped, clock = newcomer.cluster.makeStamp(above: .zero).clock
             let tag = cache.tagNames.hash("all")
             Self.rows(newcomer).untyped.removeLocally([TagRemovalRecord(tag: tag, clock: clock)])
             for key in keys { try await Self.rows(old).expect(key, nil) }

@@ -66,12 +66,12 @@ import PeerCacheTestTraits
 
     @Test func directoryRecordsWhenPeerWasLost() {
         let directory = ConnectionDirectory()
-        #expect(directory.lostSince(nonexistentPeer) == nil, "the peer is not a member")
+        #expect(directory.disconnectedSince(nonexistentPeer) == nil, "the peer is not a member")
         for now: Int64 in [5, 9] {
             directory.updateMembers([nonexistentPeer], nowNanoseconds: now)
-            #expect(directory.lostSince(nonexistentPeer) == 5)
+            #expect(directory.disconnectedSince(nonexistentPeer) == 5)
         }
         directory.updateMembers([], nowNanoseconds: 10)
-        #expect(directory.lostSince(nonexistentPeer) == nil)
+        #expect(directory.disconnectedSince(nonexistentPeer) == nil)
     }
 }

@@ -151,7 +151,8 @@ import PeerCacheTestTraits
             for peer in others { peer.partition(from: [caller.address].compactMap(\.self)) }
             try await eventually("the caller's lease has lapsed") { !engine.replicator.lease.isHeld }
 
-            engine.pendingRemovals.enqueue(.older(OwnedKey(cache.key(number.keyBytes), of: cache), than: engine.cluster.mint(above: .zero)))
+            engine.pendingRemovals.enqueue(
+                .older(OwnedKey(cache.key(number.keyBytes), of: cache), than: engine.cluster.makeStamp(above: .zero)))
             #expect(await !engine.pendingRemovals.drain(within: .seconds(1)))
             try await cluster.heal()
             try await eventually("the replay is confirmed") { engine.pendingRemovals.isIdle }

@@ -90,7 +90,7 @@ import PeerCacheTestTraits
             for key in 0..<keys { try await caches[0].set(key, "set \(key)") }
             func raiseWatermarks(_ peers: [CachePeer]) {
                 for peer in peers {
-                    let stamp = peer.cluster.mint(above: .zero)
+                    let stamp = peer.cluster.makeStamp(above: .zero)
                     for slot in Slot.all {
                         for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseWatermark(of: bucket, to: stamp) }
                     }

@@ -46,7 +46,7 @@ import PeerCacheTestTraits
 
     /// Raises the eviction watermarks, as the expiry of another cache's values does.
     private func raiseWatermarks(at peer: CachePeer) {
-        let stamp = peer.cluster.mint(above: .zero)
+        let stamp = peer.cluster.makeStamp(above: .zero)
         for slot in Slot.all {
             for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseWatermark(of: bucket, to: stamp) { _ in .zero } }
         }
@@ -164,7 +164,7 @@ import PeerCacheTestTraits
                 // The first peer must still be waiting for discovery, unless the machine is so busy that discovery has timed out.
                 #expect(
                     !first.cluster.lifecycle.hasJoined
-                        || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchMax)
+                        || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchTimeout)
                 discovery.answer.withLock { $0 = seeds }
                 try await eventually("the first peer serves") { first.cluster.lifecycle.hasJoined }
             }
@@ -239,7 +239,7 @@ import PeerCacheTestTraits
                 let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).untyped, hashed = cache.key(key.keyBytes)
                 try await eventually("the replica has the first write") { cache.storedValue(hashed) != nil }
                 var newer = try #require(cache.storedValue(hashed))
-                (newer.bytes, newer.stamp) = (ByteBuffer(string: "2"), peers[0].cluster.mint(above: newer.stamp))
+                (newer.bytes, newer.stamp) = (ByteBuffer(string: "2"), peers[0].cluster.makeStamp(above: newer.stamp))
                 #expect(cache.applyReplicated(newer, as: hashed))
             }
             try await cluster.kill(peers[0])
@@ -290,7 +290,7 @@ import PeerCacheTestTraits
                         try await eventually("the owner has released keys") {
                             keys.contains { large(owner).untyped.storedValue(large(owner).untyped.key($0.keyBytes)) == nil }
                         }
-                        connection.releaseReservation(room: capacity)
+                        connection.releaseReservation(bytes: capacity)
                         var hits = 0
                         for try await found in group where found == value { hits += 1 }
                         #expect(hits == keys.count)

@@ -62,7 +62,7 @@ import PeerCacheTestTraits
 
     @Test func sealRequestsAreRefusedWhenTheQueueIsFull() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
+        let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let isRefused = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
             // Send two more requests than the queue holds, because the first request may already have left the queue to wait for the lock.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
@@ -94,7 +94,7 @@ import PeerCacheTestTraits
         _ kind: RequestKind, _ peer: CachePeer, over connection: PeerConnection,
         completion: @escaping @Sendable (PeerConnection.CallResult) -> Void
     ) {
-        guard let slot = Slot(index: 0), let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2) else { return }
+        guard let slot = Slot(index: 0), let scheme = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { return }
         let digest = peer.cluster.table.routing.digest, slots = SlotSet([slot])
         let value =
             switch kind {
@@ -110,7 +110,7 @@ import PeerCacheTestTraits
                 var request = WireRequest(kind: kind, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 request.placement = digest
-                request.scheme = scheme.code
+                request.quorumCode = scheme.code
                 request.value = value
                 frames.append(request)
             }

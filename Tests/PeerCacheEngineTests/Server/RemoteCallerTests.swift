@@ -112,10 +112,10 @@ import PeerCacheTestTraits
             try await ScriptedPeer.join(peer, weight: 0) { scripted, connection in
                 let inbound = try #require(peer.cluster.directory.connection(to: scripted.id))
                 let reply = Reply(id: 1, connection: inbound)
-                let ticket = try #require(peer.engine.callers.enter(cache.untyped, for: reply))
+                let ticket = try #require(peer.engine.callers.addWaiter(cache.untyped, for: reply))
                 connection.close(.leaving)
                 try await eventually("the connection is closed") { !peer.engine.callers.isAwaited(ticket, for: reply) }
-                #expect(peer.engine.callers.enter(cache.untyped, for: reply) == nil)
+                #expect(peer.engine.callers.addWaiter(cache.untyped, for: reply) == nil)
                 #expect(!peer.engine.callers.start(reply) {})
             }
         }

@@ -9,8 +9,8 @@ import PeerCacheTestTraits
     @Test func sharersAreNotifiedOfChangeOnlyOnce() {
         var directory = SharerDirectory(bytesMax: 4096)
         #expect(directory.sharersToInvalidate(7, clock: 1, now: 0) == 0)
-        #expect(directory.share(7, clock: 1, with: 0b001, until: 100, now: 0) == nil)
-        #expect(directory.share(7, clock: 2, with: 0b100, until: 50, now: 0) == nil)
+        #expect(directory.recordSharers(7, clock: 1, with: 0b001, until: 100, now: 0) == nil)
+        #expect(directory.recordSharers(7, clock: 2, with: 0b100, until: 50, now: 0) == nil)
         #expect(directory.sharersToInvalidate(8, clock: 3, now: 10) == 0)
         #expect(directory.sharersToInvalidate(7, clock: 3, now: 60) == 0b101)
         #expect(directory.sharersToInvalidate(7, clock: 4, now: 60) == 0)
@@ -20,8 +20,8 @@ import PeerCacheTestTraits
     /// it is notified of the next write.
     @Test func sharerOfNewValueStaysRegistered() {
         var directory = SharerDirectory(bytesMax: 4096)
-        _ = directory.share(7, clock: 1, with: 0b01, until: 100, now: 0)
-        _ = directory.share(7, clock: 5, with: 0b10, until: 100, now: 0)
+        _ = directory.recordSharers(7, clock: 1, with: 0b01, until: 100, now: 0)
+        _ = directory.recordSharers(7, clock: 5, with: 0b10, until: 100, now: 0)
         #expect(directory.sharersToInvalidate(7, clock: 5, now: 0) == 0b11)
         #expect(directory.sharersToInvalidate(7, clock: 6, now: 0) == 0b11)
         #expect(directory.sharersToInvalidate(7, clock: 7, now: 0) == 0)
@@ -30,18 +30,18 @@ import PeerCacheTestTraits
     @Test func expiredEntriesNeedNoInvalidationAndAreReused() {
         var directory = SharerDirectory(bytesMax: 4 * SharerDirectory.entryBytes)
         #expect(directory.capacity == 4)
-        for hash in 0..<4 as Range<UInt64> { #expect(directory.share(hash, clock: 1, with: 1, until: 10, now: 0) == nil) }
+        for hash in 0..<4 as Range<UInt64> { #expect(directory.recordSharers(hash, clock: 1, with: 1, until: 10, now: 0) == nil) }
         #expect(directory.sharersToInvalidate(0, clock: 2, now: 10) == 0)
-        for hash in 4..<8 as Range<UInt64> { #expect(directory.share(hash, clock: 1, with: 1, until: 30, now: 10) == nil) }
+        for hash in 4..<8 as Range<UInt64> { #expect(directory.recordSharers(hash, clock: 1, with: 1, until: 30, now: 10) == nil) }
     }
 
     @Test func fullSetEvictsEarliestExpiringEntryAndReturnsItsSharers() {
         var directory = SharerDirectory(bytesMax: 4 * SharerDirectory.entryBytes)
         for (hash, until) in [(1, 40), (2, 20), (3, 30), (4, 50)] as [(UInt64, UInt64)] {
-            _ = directory.share(hash, clock: 1, with: 1 << hash, until: until, now: 0)
+            _ = directory.recordSharers(hash, clock: 1, with: 1 << hash, until: until, now: 0)
         }
-        #expect(directory.share(5, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 2, sharers: 1 << 2))
-        #expect(directory.share(6, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 3, sharers: 1 << 3))
+        #expect(directory.recordSharers(5, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 2, sharers: 1 << 2))
+        #expect(directory.recordSharers(6, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 3, sharers: 1 << 3))
         #expect(directory.sharersToInvalidate(2, clock: 2, now: 0) == 0 && directory.sharersToInvalidate(1, clock: 2, now: 0) == 1 << 1)
         directory.removeAll()
         #expect(directory.sharersToInvalidate(4, clock: 2, now: 0) == 0)
@@ -64,7 +64,7 @@ import PeerCacheTestTraits
             if Int.random(in: 0..<3, using: &random) > 0 {
                 let sharer = Int.random(in: 0..<64, using: &random), until = now + UInt64.random(in: 1...40, using: &random)
                 let clock = UInt64(step - Int.random(in: 0...3, using: &random) + 4)
-                let displaced = directory.share(hash, clock: clock, with: 1 << UInt64(sharer), until: until, now: now)
+                let displaced = directory.recordSharers(hash, clock: clock, with: 1 << UInt64(sharer), until: until, now: now)
                 if let displaced { drop(displaced.hash, displaced.sharers, below: .max) }
                 copies[hash, default: [:]][sharer] = (clock, until)
             } else {

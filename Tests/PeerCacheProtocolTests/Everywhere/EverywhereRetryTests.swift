@@ -10,7 +10,7 @@ import PeerCacheTestTraits
         let me = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
         var machine = EverywhereMachine(name: "settings", refreshMilliseconds: 60_000), count = 0
         machine.updateMembers(digest: 1) { .init(me: me, others: [other], electable: [me], digest: 1) }
-        _ = machine.take(Stamp(clock: 1, origin: 1))
+        _ = machine.accept(Stamp(clock: 1, origin: 1))
         if isReloading { _ = machine.reload() }
         for step in 0..<150 {
             let now = Instant.zero + .milliseconds(100 * step)

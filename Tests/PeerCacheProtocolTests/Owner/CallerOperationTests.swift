@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
         bench.owner = Self.two
         #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .send(Self.two))
-        #expect(bench.next(.refused(isAgreed: true)) == .wait(for: nil, nanoseconds: 50_000_000))
+        #expect(bench.next(.refused(hasSamePlacement: true)) == .wait(for: nil, nanoseconds: 50_000_000))
         #expect(bench.next(.waited(wasSignalled: false), after: 50_000_000) == .send(Self.two))
         #expect(bench.operation.isAmbiguous)
         // All waits share one deadline.
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
                 step = bench.next(.waited(wasSignalled: placementChanges), after: time)
             } else {
                 lastRequestAt = bench.now
-                step = bench.next(.refused(isAgreed: true), after: 400_000_000)
+                step = bench.next(.refused(hasSamePlacement: true), after: 400_000_000)
             }
         }
         #expect(lastRequestAt < bench.operation.deadline && bench.now >= bench.operation.deadline)
@@ -64,10 +64,10 @@ import PeerCacheTestTraits
         _ = bench.next(.started)
         _ = bench.next(.unanswered(.closed))
         #expect(bench.next(.waited(wasSignalled: false)) == .readReplicas(of: Self.one))
-        #expect(bench.next(.missedAtReplicas(isReached: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
         bench.owner = Self.two
         #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .send(Self.two))
-        #expect(bench.next(.refused(isAgreed: true), after: Self.second) == .load)
+        #expect(bench.next(.refused(hasSamePlacement: true), after: Self.second) == .load)
     }
 
     @Test func unsentWriteIsNotAmbiguous() {
@@ -128,10 +128,10 @@ import PeerCacheTestTraits
         #expect(bench.next(.started) == .send(Self.one))
         #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be available")
         #expect(bench.next(.waited(wasSignalled: false)) == .readReplicas(of: Self.one))
-        #expect(bench.next(.missedAtReplicas(isReached: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
         #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .send(Self.one))
         #expect(bench.next(.unanswered(.unreachable)) == .readReplicas(of: Self.one))
-        #expect(bench.next(.missedAtReplicas(isReached: true)) == .load)
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .load)
     }
 
     @Test func readWithLoaderDoesNotWaitForSuccessorOfUnresponsiveOwner() {
@@ -139,18 +139,18 @@ import PeerCacheTestTraits
             let bench = Bench(.read(loads: loads))
             _ = bench.next(.started)
             #expect(bench.next(.unanswered(.timedOut)) == .readReplicas(of: Self.one))
-            #expect(bench.next(.missedAtReplicas(isReached: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
+            #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
             if !loads { #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .load) }
         }
         let bench = Bench(.read(loads: false))
         _ = bench.next(.started)
         _ = bench.next(.unanswered(.timedOut))
-        #expect(bench.next(.missedAtReplicas(isReached: false)) == .load, "the owner has been unreachable for too long")
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: false)) == .load, "the owner has been unreachable for too long")
     }
 
     @Test func operationTerminatesForEveryKindOfResponse() {
         let events: [CallerOperation.Event] = [
-            .refused(isAgreed: true), .refused(isAgreed: false), .conflict, .missedAtReplicas(isReached: true),
+            .refused(hasSamePlacement: true), .refused(hasSamePlacement: false), .conflict, .missedAtReplicas(wasOwnerConnected: true),
             .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut),
         ]
         for kind in [CallerOperation.Kind.read(loads: true), .read(loads: false), .write, .update] {
@@ -166,7 +166,7 @@ import PeerCacheTestTraits
                     if let time = nanoseconds(step) {
                         step = bench.next(.waited(wasSignalled: false), after: time)
                     } else if case .readReplicas = step {
-                        step = bench.next(.missedAtReplicas(isReached: true), after: 1_000_000)
+                        step = bench.next(.missedAtReplicas(wasOwnerConnected: true), after: 1_000_000)
                     } else {
                         step = bench.next(event, after: 1_000_000)
                     }

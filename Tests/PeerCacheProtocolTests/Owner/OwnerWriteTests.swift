@@ -7,7 +7,7 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct OwnerWriteTests {
     @Test func ownerThatStopsServingStoresNothing() {
         for var write in [OwnerWrite(ackedBy: 1, isCallerLocal: false), OwnerWrite(removingOlderThan: stamp(5))] {
-            let minted = write.stamp(above: stamp(1), mint: { $0.successor }, isServing: { false })
+            let minted = write.stamp(above: stamp(1), makeStamp: { $0.successor }, isServing: { false })
             #expect(minted == nil)
             #expect(write.next(after: .aborted, others: 1) == .refuse)
         }
@@ -28,7 +28,7 @@ import PeerCacheTestTraits
     @Test func updateIsStoredOnlyIfLatestKnownStampIsUnchanged() {
         func step(known: Stamp, mint: (Stamp) -> Stamp?) -> OwnerWrite.Step {
             var write = OwnerWrite(ackedBy: 1, isCallerLocal: false, expectedStamp: stamp(5))
-            let minted = write.stamp(above: known, mint: mint, isServing: { true })
+            let minted = write.stamp(above: known, makeStamp: mint, isServing: { true })
             return write.next(after: minted == nil ? .aborted : .stored, others: 1)
         }
         #expect(step(known: stamp(6)) { $0.successor } == .conflict)
@@ -40,11 +40,11 @@ import PeerCacheTestTraits
     /// so that a replica that has the write keeps it.
     @Test func removeOlderDropsOlderEntriesButKeepsAcknowledgedWrite() {
         var write = OwnerWrite(removingOlderThan: stamp(5))
-        let removal = write.stamp(above: stamp(4), mint: { $0.successor }, isServing: { true })
+        let removal = write.stamp(above: stamp(4), makeStamp: { $0.successor }, isServing: { true })
         #expect(removal == stamp(5).predecessor)
         #expect(write.next(after: .stored, others: 2) == .replicate(confirmations: 0, isRequired: false))
         for known in [stamp(5).predecessor, stamp(5), stamp(6)] {
-            let none = write.stamp(above: known, mint: { $0.successor }, isServing: { true })
+            let none = write.stamp(above: known, makeStamp: { $0.successor }, isServing: { true })
             #expect(none == nil)
             #expect(write.next(after: .aborted, others: 2) == .superseded)
         }

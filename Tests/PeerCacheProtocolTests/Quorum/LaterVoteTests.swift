@@ -9,7 +9,7 @@ import PeerCacheTestTraits
     /// a peer reported only the time of its last vote, the slot would stay unavailable forever. Rolling restarts cause this situation.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)
-        let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
+        let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
         var configuration = VoterConfiguration(minimumPeers: 2)
         configuration.voterWaitTime = .zero
@@ -20,16 +20,16 @@ import PeerCacheTestTraits
             let together =
                 peer == both
                 ? VoterList(
-                    voters: [both, once], since: 450, adoptedAt: 450, voted: [7, 8], votedAt: knowsFirst ? [370, 450] : [0, 450])
-                : VoterList(voters: [both, once], since: 450, adoptedAt: 450, voted: [7], votedAt: [375])
+                    voters: [both, once], since: 450, adoptedAt: 450, votedPlacements: [7, 8], votedAt: knowsFirst ? [370, 450] : [0, 450])
+                : VoterList(voters: [both, once], since: 450, adoptedAt: 450, votedPlacements: [7], votedAt: [375])
             let older = VoterList(
-                voters: [departed, both], since: 329, adoptedAt: peer == both ? 329 : 0, voted: peer == both ? [5] : [],
-                votedAt: peer == both ? [329] : [], closers: peer == both ? [8] : [7])
+                voters: [departed, both], since: 329, adoptedAt: peer == both ? 329 : 0, votedPlacements: peer == both ? [5] : [],
+                votedAt: peer == both ? [329] : [], closingPlacements: peer == both ? [8] : [7])
             answer.lists = [together, older].map { OpenList(list: $0, slots: seal.slots.slots) }
             return answer
         }
         func isFetched(knowsFirst: Bool) -> Bool {
-            var machine = VoterMachine(configuration, scheme: scheme, me: me)
+            var machine = VoterMachine(configuration, quorumSizes: scheme, me: me)
             var effects: [VoterMachine.Effect] = []
             machine.handle(.placement(placement, present: [both, once]), now: Instant(nanoseconds: 1, hlc: 1_000), into: &effects)
             for round in 1...20 {

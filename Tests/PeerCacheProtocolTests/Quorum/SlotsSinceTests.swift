@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
         let (me, p, b) = (ids[0], ids[1], ids[2])
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 9, ranks: Placement.ranksMax)
-        let scheme = QuorumScheme.majorityOfThree
+        let scheme = QuorumSizes.majorityOfThree
         var configuration = VoterConfiguration(minimumPeers: 3)
         configuration.voterWaitTime = .zero
         configuration.slotRange = 0..<200
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
         #expect(times[slot] > 100)
 
         func isFetched(discardedByP discarded: [SlotsSince]) -> Bool {
-            var machine = VoterMachine(configuration, scheme: scheme, me: me)
+            var machine = VoterMachine(configuration, quorumSizes: scheme, me: me)
             var effects: [VoterMachine.Effect] = []
             machine.handle(.placement(placement, present: Array(ids.dropFirst())), now: Instant(nanoseconds: 1, hlc: 1_000), into: &effects)
             for round in 1...20 {
@@ -45,7 +45,7 @@ import PeerCacheTestTraits
                 for case .call(let id, .seal(let seal), let peer) in calls where seal.slots.contains(slot) && (peer == p || peer == b) {
                     var answer = SealResponse(discardTimes: peer == p ? discarded : [])
                     let list = VoterList(
-                        voters: Array(ids.dropFirst()), since: 100, adoptedAt: 100, voted: [peer == p ? 7 : 6], votedAt: [100])
+                        voters: Array(ids.dropFirst()), since: 100, adoptedAt: 100, votedPlacements: [peer == p ? 7 : 6], votedAt: [100])
                     answer.lists = [OpenList(list: list, slots: [slot])]
                     let now = Instant(nanoseconds: Int64(round) * 1_000_000_000, hlc: 1_000 + UInt64(round))
                     machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)

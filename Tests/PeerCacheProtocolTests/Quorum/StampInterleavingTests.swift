@@ -88,7 +88,7 @@ import PeerCacheTestTraits
 
     @Test func indeterminateWriteMayBecomeVisibleLater() throws {
         var stage = try stage(nil)
-        stage.giveUp(stage.set(2, at: a, asking: [a, b], reaching: [a]))
+        stage.timeOut(stage.set(2, at: a, asking: [a, b], reaching: [a]))
         #expect(stage.get(at: c, from: [b, c]) == .hit(1))
         #expect(stage.get(at: c, from: [a, b]) == .hit(2))
         #expect(stage.get(at: c, from: [b, c]) == .hit(2))

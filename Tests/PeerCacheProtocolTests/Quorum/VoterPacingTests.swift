@@ -16,7 +16,7 @@ import PeerCacheTestTraits
         init() throws {
             var configuration = VoterConfiguration(minimumPeers: 3)
             configuration.slotRange = 0..<1
-            machine = VoterMachine(configuration, scheme: try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2)), me: ids[0])
+            machine = VoterMachine(configuration, quorumSizes: try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)), me: ids[0])
             let placement = try Placement.build(members: ids[0...2].map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
             handle(.placement(placement, present: Array(ids[1...2])))
         }

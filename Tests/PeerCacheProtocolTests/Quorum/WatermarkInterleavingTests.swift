@@ -117,7 +117,7 @@ import PeerCacheTestTraits
     @Test func voterWithoutRoomForTombstoneDropsOldValue() throws {
         try expectViolation(of: .keepOldOnRefusedStore) { mutant in
             var stage = try stage(mutant)
-            stage.refuse(at: a)
+            stage.rejectNextWrite(at: a)
             #expect(stage.write(nil, at: b, asking: [a, b], reaching: [a, c]) == .done)
             stage.lose()
             _ = stage.get(at: b, from: [a, b])
@@ -129,8 +129,8 @@ import PeerCacheTestTraits
     @Test func setThatVotersCannotStoreDoesNotComplete() throws {
         try expectViolation(of: .countsForgottenAcks) { mutant in
             var stage = try stage(mutant)
-            stage.refuse(at: b)
-            stage.refuse(at: c)
+            stage.rejectNextWrite(at: b)
+            stage.rejectNextWrite(at: c)
             return stage.write(2, at: a, asking: [a, b], reaching: [b, c]) == .done ? "the write completed, but no voter stores it" : nil
         }
     }

@@ -74,9 +74,9 @@ import PeerCacheTestTraits
     @Test func newOwnerMergesFormerOwnersClockBeforeFirstStamp() {
         var former = HybridLogicalClock(), next = HybridLogicalClock()
         let wall = StoreFixture.milliseconds
-        let before = Stamp(clock: former.mint(above: 0, wallMilliseconds: wall + 400), origin: 2)
+        let before = Stamp(clock: former.nextReading(above: 0, wallMilliseconds: wall + 400), origin: 2)
         _ = next.merge(former.reading(wallMilliseconds: wall + 400), wallMilliseconds: wall, offsetMillisecondsMax: 10_000)
-        let after = Stamp(clock: next.mint(above: 0, wallMilliseconds: wall + 1), origin: 1)
+        let after = Stamp(clock: next.nextReading(above: 0, wallMilliseconds: wall + 1), origin: 1)
         target.apply(key, after)
         #expect(target.apply(key, before) == .superseded)
     }

@@ -31,7 +31,7 @@ struct MachineCluster {
         machines = ids.map { ReplicaMachine(me: $0) }
         availabilities = Array(repeating: Array(repeating: .owner, count: Slot.count), count: peers)
         self.copies = copies
-        for peer in 0..<peers { handle(.authority(.held), at: peer) }
+        for peer in 0..<peers { handle(.leaseStatus(.held), at: peer) }
     }
 
     func availability(of slot: Slot, at peer: Int) -> SlotAvailability { availabilities[peer][slot.index] }

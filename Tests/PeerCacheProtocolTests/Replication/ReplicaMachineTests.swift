@@ -134,10 +134,10 @@ import PeerCacheTestTraits
 
     @Test func ownerStopsServingAfterLapseUntilMembersHaveReported() throws {
         var cluster = try settled(2, copies: [2])
-        cluster.handle(.authority(.lapsed), at: 0)
+        cluster.handle(.leaseStatus(.lapsed), at: 0)
         cluster.run()
         #expect(cluster.servedCount(at: 0) == 0)
-        cluster.handle(.authority(.held), at: 0)
+        cluster.handle(.leaseStatus(.held), at: 0)
         #expect(cluster.servedCount(at: 0) == 0)
         cluster.run()
         #expect(cluster.servedCount(at: 0) == cluster.slots(ownedBy: 0).count)
@@ -151,9 +151,9 @@ import PeerCacheTestTraits
         try cluster.setPlacement([1])
         cluster.run()
         cluster.unresponsive = []
-        cluster.handle(.authority(.lapsed), at: 0)
+        cluster.handle(.leaseStatus(.lapsed), at: 0)
         try cluster.setPlacement([0, 1])
-        cluster.handle(.authority(.held), at: 0)
+        cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run()
         #expect(cluster.pages.contains { $0.to == 0 && $0.modes[slot]?.isReplacement == true })
     }
@@ -168,7 +168,7 @@ import PeerCacheTestTraits
         cluster.run()
         cluster.unresponsive = []
         if hasLapsed {
-            cluster.handle(.authority(.lapsed), at: 0)
+            cluster.handle(.leaseStatus(.lapsed), at: 0)
         } else {
             // Peer 0 has also declared peer 1 dead, and keeps serving until it receives peer 1's report.
             try cluster.setPlacement([0])
@@ -176,7 +176,7 @@ import PeerCacheTestTraits
         try cluster.setPlacement([0, 1])
         cluster.machines[0].markDirty(slot, at: cluster.ids[1])
         cluster.run { if case .missed = $0.question { true } else { false } }
-        cluster.handle(.authority(.held), at: 0)
+        cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run(seconds: 5)
         #expect(cluster.pages.first { $0.to == 0 && $0.modes[slot] != nil }?.modes[slot]?.isReplacement == true)
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
@@ -189,13 +189,13 @@ import PeerCacheTestTraits
         try cluster.setPlacement([1])
         cluster.run()
         cluster.unresponsive = []
-        cluster.handle(.authority(.lapsed), at: 0)
+        cluster.handle(.leaseStatus(.lapsed), at: 0)
         try cluster.setPlacement([0, 1])
         try cluster.setPlacement([0, 1, 2])
         let slot = try #require(owned.first { cluster.placement.owner(of: $0) == cluster.ids[2] })
         cluster.machines[0].markDirty(slot, at: cluster.ids[1])
         cluster.run { $0.from == 0 }
-        cluster.handle(.authority(.held), at: 0)
+        cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run(seconds: 5)
         #expect(cluster.pages.first { $0.to == 2 && $0.modes[slot] != nil }?.from == 1)
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
@@ -204,10 +204,10 @@ import PeerCacheTestTraits
     @Test func replicaOfSameTermIsMarkedStaleWhileTakeoverWaitsForAnotherMember() throws {
         var cluster = try settled(3, copies: [2])
         let slot = try #require(cluster.slots(ownedBy: 0).first { cluster.placement.peers(of: $0, copies: 2).last == cluster.ids[1] })
-        cluster.handle(.authority(.lapsed), at: 0)
+        cluster.handle(.leaseStatus(.lapsed), at: 0)
         cluster.machines[0].markDirty(slot, at: cluster.ids[1])
         cluster.unresponsive = [2]
-        cluster.handle(.authority(.held), at: 0)
+        cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run()
         #expect(cluster.servedCount(at: 0) == 0 && cluster.availability(of: slot, at: 1) == .unavailable)
     }
@@ -217,7 +217,7 @@ import PeerCacheTestTraits
         let (pausedSlot, otherSlot) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
         cluster.unresponsive = [0]
         try cluster.setPlacement([1])
-        cluster.handle(.authority(.heldInIsolation), at: 1)
+        cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
         cluster.run()
         cluster.unresponsive = []
         cluster.handle(.resumed, at: 0)

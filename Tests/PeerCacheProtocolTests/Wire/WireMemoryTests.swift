@@ -32,10 +32,10 @@ import PeerCacheTestTraits
                 let frame = Array(frame.prefix(count))
                 _ = SampleFrame.decode(frame, with: decoder)
                 let cap = WireDecoder.arenaCap(frameBytes: frame.count)
-                #expect(decoder.arenaBytesTaken <= cap && cap <= 4 << 20, "\(name), \(frame.count) bytes")
+                #expect(decoder.arenaBytesAllocated <= cap && cap <= 4 << 20, "\(name), \(frame.count) bytes")
                 // The decoder must still work normally afterwards.
                 #expect(SampleFrame.decode(SampleFrame.payload(of: [.cancel(id: 5)]), with: decoder) == .success([.cancel(id: 5)]))
-                #expect(decoder.arenaBytesTaken < 4096)
+                #expect(decoder.arenaBytesAllocated < 4096)
             }
         }
     }
@@ -59,7 +59,7 @@ import PeerCacheTestTraits
                     #expect(request.key.count <= WireLimits.keyBytesMax && request.cache.count <= WireLimits.cacheNameBytesMax)
                 }
             }
-            #expect(decoder.arenaBytesTaken <= WireDecoder.arenaCap(frameBytes: payload.count), "PEERCACHE_SEED=\(seed)")
+            #expect(decoder.arenaBytesAllocated <= WireDecoder.arenaCap(frameBytes: payload.count), "PEERCACHE_SEED=\(seed)")
         }
     }
 

@@ -235,7 +235,7 @@ import PeerCacheTestTraits
     /// An oversized value returns an error and removes the old value. The connection stays open.
     @Test func oversizedArgumentsAreRejectedWithoutDisconnecting() throws {
         var limits = ServerLimits()
-        (limits.valueBytesMax, limits.valueLimit) = (64 << 10, "the limit is 65536")
+        (limits.valueBytesMax, limits.valueLimitMessage) = (64 << 10, "the limit is 65536")
         let conversation = try EmbeddedRedisClient(limits: limits), long = String(repeating: "v", count: 64 << 10 + 1)
         #expect(try conversation.execute("SET k v") == "+OK|")
         #expect(
@@ -253,7 +253,7 @@ import PeerCacheTestTraits
     /// A list, set or sorted set is left unchanged when a new element would exceed the size limit, whereas a hash is removed.
     @Test func oversizedWriteKeepsListsAndSetsButRemovesHashes() throws {
         var limits = ServerLimits()
-        (limits.valueBytesMax, limits.valueLimit) = (64 << 10, "the limit is 65536")
+        (limits.valueBytesMax, limits.valueLimitMessage) = (64 << 10, "the limit is 65536")
         let conversation = try EmbeddedRedisClient(limits: limits), one = String(repeating: "a", count: 40_000), other = "b" + one
         for (command, ttlCommand) in [(["RPUSH", "l"], "TTL l"), (["SADD", "s"], "TTL s"), (["ZADD", "z", "1"], "TTL z")] {
             #expect(try conversation.ask(command + [one]) == ":1|")

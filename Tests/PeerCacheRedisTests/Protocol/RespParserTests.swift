@@ -19,7 +19,7 @@ import PeerCacheTestTraits
                 while try parser.next(&input) {
                     let command = parser.command
                     found.append(
-                        command.problem.map { "\($0)" }
+                        command.discardReason.map { "\($0)" }
                             ?? (0..<command.count).map { command.isDiscarded($0) ? "<\(command.byteCount($0))>" : command.text($0) }
                             .joined(separator: ","))
                 }

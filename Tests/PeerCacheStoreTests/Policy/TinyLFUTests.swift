@@ -116,8 +116,8 @@ import PeerCacheTestTraits
             for _ in 0..<4000 {
                 if Double.random(in: 0...1, using: &random) < ratio { climber.hit(entries: 1) } else { climber.missed(entries: 1) }
             }
-            shares.insert(climber.share)
-            #expect(climber.share >= 0.01 && climber.share <= 0.8, "replay: PEERCACHE_SEED=\(seed)")
+            shares.insert(climber.windowFraction)
+            #expect(climber.windowFraction >= 0.01 && climber.windowFraction <= 0.8, "replay: PEERCACHE_SEED=\(seed)")
         }
         #expect(shares.count > 20)
     }
@@ -127,25 +127,25 @@ import PeerCacheTestTraits
         func share(afterHits hits: Int) -> Double {
             for _ in 0..<hits { climber.hit(entries: 400) }
             for _ in hits..<4000 { climber.missed(entries: 400) }
-            return climber.share
+            return climber.windowFraction
         }
-        let start = climber.share
+        let start = climber.windowFraction
         let grown = share(afterHits: 2000)
         #expect(abs(grown - start - 0.0625) < 1e-9)
         let more = share(afterHits: 2040)
         #expect(more > grown && more - grown < 0.0625)  // The step size has decayed.
         #expect(share(afterHits: 2000) < more)
         for hits in 2001..<2060 { _ = share(afterHits: hits) }
-        #expect(climber.share == 0.01)
+        #expect(climber.windowFraction == 0.01)
     }
 
     /// When the admission window grows, it takes entries from the main queue. These entries must go through the frequency comparison again
     /// before they can be evicted.
     @Test func growingWindowTakesEntriesFromMainQueue() {
         let (cache, handles) = full(1000, uses: 0)
-        let start = cache.policy.tinyLFU.climber.share
+        let start = cache.policy.tinyLFU.climber.windowFraction
         var key = 10_000
-        while cache.policy.tinyLFU.climber.share == start, key < 40_000 {
+        while cache.policy.tinyLFU.climber.windowFraction == start, key < 40_000 {
             for handle in handles.prefix(50) { cache.hit(handle) }
             _ = replace(key, in: cache)
             key += 1

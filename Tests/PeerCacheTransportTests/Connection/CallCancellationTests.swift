@@ -20,7 +20,7 @@ import PeerCacheTestTraits
 
     /// Runs `body` with a connection to a peer that never responds.
     private func withUnresponsivePeer(_ body: (PeerConnection, RawPeer) async throws -> Void) async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let introduction = try bench.introduction(of: id), port = bench.port
             let peer = try await RawPeer.blocking {
                 let peer = try RawPeer(port: port)

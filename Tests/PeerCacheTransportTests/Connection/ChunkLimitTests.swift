@@ -21,7 +21,7 @@ import PeerCacheTestTraits
 
     /// Sends each message in its own frame. Returns the statuses by request ID after `count` responses, or when the connection closes.
     private func answers(
-        _ bench: TransportBench, to messages: [OwnedMessage], count: Int
+        _ bench: TransportFixture, to messages: [OwnedMessage], count: Int
     ) async throws -> (answers: [UInt64: ResponseStatus], isClosed: Bool) {
         let bytes = try bench.introduction(of: me) + messages.flatMap { SampleFrame.bytes(of: [$0]) }, port = bench.port
         return try await RawPeer.blocking {
@@ -37,7 +37,7 @@ import PeerCacheTestTraits
     }
 
     @Test func excessAssembliesAreRejectedWhileOthersComplete() async throws {
-        try await TransportBench.run(limits: { $0.assembliesMax = 3 }) { bench in
+        try await TransportFixture.run(limits: { $0.assembliesMax = 3 }) { bench in
             let announced = (1...5).map { announcement($0, bytes: 2) }, chunks = (1...5).map { chunk($0, count: 2) }
             let (answers, isClosed) = try await answers(bench, to: announced + chunks, count: 2)
             #expect(answers == [4: .overloaded, 5: .overloaded])
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
     }
 
     @Test func assembliesBeyondByteLimitsAreRejected() async throws {
-        try await TransportBench.run(limits: { ($0.valueBytesMax, $0.assemblyBytesMax) = (1000, 2500) }) { bench in
+        try await TransportFixture.run(limits: { ($0.valueBytesMax, $0.assemblyBytesMax) = (1000, 2500) }) { bench in
             let announced = [1001, 1000, 1000, 501, 500, UInt64(WireLimits.valueBytesCeiling)].enumerated().map {
                 announcement(UInt64($0 + 1), bytes: $1)
             }
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
 
     /// A `getMany` carries its keys in the value field, but the limit applies only to application values.
     @Test func valueLimitDoesNotApplyToGetManyKeys() async throws {
-        try await TransportBench.run(limits: { $0.valueBytesMax = 1000 }) { bench in
+        try await TransportFixture.run(limits: { $0.valueBytesMax = 1000 }) { bench in
             let requests = [RequestKind.getMany, .set].enumerated().map { index, kind in
                 var request = OwnedRequest(kind: kind)
                 (request.id, request.value) = (UInt64(index + 1), [UInt8](repeating: 1, count: 2000))
@@ -73,7 +73,7 @@ import PeerCacheTestTraits
     }
 
     @Test func timedOutAssemblyMakesRoomForAnother() async throws {
-        try await TransportBench.run(limits: { ($0.assembliesMax, $0.assemblyTimeout) = (1, .milliseconds(1)) }) { bench in
+        try await TransportFixture.run(limits: { ($0.assembliesMax, $0.assemblyTimeout) = (1, .milliseconds(1)) }) { bench in
             let introduction = try bench.introduction(of: me), port = bench.port
             let first = SampleFrame.bytes(of: [announcement(1, bytes: 2), chunk(1, count: 1)])
             let peer = try await RawPeer.blocking {
@@ -92,7 +92,7 @@ import PeerCacheTestTraits
             (2, 3), (1_000_000, WireLimits.chunkBytes + 1), (UInt64(WireLimits.valueBytesCeiling) + 1, 1), (.max, 1),
         ] as [(UInt64, Int)]) func wrongSizesCloseTheConnection(announced: UInt64, sent: Int) async throws
     {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (answers, isClosed) = try await answers(bench, to: [announcement(1, bytes: announced), chunk(1, count: sent)], count: 1)
             #expect(answers.isEmpty && isClosed)
             #expect(try await eventually { bench.transport.counts.framesRefused == 1 })

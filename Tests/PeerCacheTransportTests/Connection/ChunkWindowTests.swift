@@ -23,7 +23,7 @@ import PeerCacheTestTraits
                 window.acknowledged(1, at: now)
                 next += 1
             }
-            window.sent(at: now, isWhole: isWhole)
+            window.sent(at: now, isFullSize: isWhole)
             lineFree = max(now, lineFree) + (isWhole ? each : 1)
             used += isWhole ? each : 1
             taken.append(lineFree + delay)
@@ -120,7 +120,7 @@ import PeerCacheTestTraits
     }
 
     @Test func nextChunkWaitsForAcknowledgement() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             let box = UncheckedBox(peer)
             @Sendable func read(until isWanted: @escaping @Sendable (OwnedMessage) -> Bool) async throws -> [OwnedMessage] {
@@ -145,7 +145,7 @@ import PeerCacheTestTraits
 
     /// If the values were interleaved, none of them would be complete until the end.
     @Test func largeValuesAreSentSequentially() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             for _ in 0..<3 { send(2 * WireLimits.chunkBytes, on: connection) }
             let ids = try await readChunks(6, of: peer) { id, _ in id }
@@ -156,7 +156,7 @@ import PeerCacheTestTraits
 
     /// A write must not wait behind all the responses to reads.
     @Test func requestAndResponseChunksAlternate() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             for id in [1, 2] as [UInt64] {
                 let value = ByteBuffer(repeating: 1, count: 3 * WireLimits.chunkBytes)
@@ -164,7 +164,7 @@ import PeerCacheTestTraits
                     var response = WireResponse(id: id, status: .ok)
                     response.chunkedBytes = UInt64(value.readableBytes)
                     connection.respond(response, large: value)
-                    connection.releaseReservation(room: value.readableBytes)
+                    connection.releaseReservation(bytes: value.readableBytes)
                 }
             }
             send(2 * WireLimits.chunkBytes, on: connection)
@@ -177,7 +177,7 @@ import PeerCacheTestTraits
 
     /// A value that no caller is waiting for must not delay other values.
     @Test func timedOutValueIsNotSentFurther() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             let value = ByteBuffer(repeating: 1, count: 8 * WireLimits.chunkBytes)
             let deadline = ClusterClock.monotonicNanoseconds + 150_000_000
@@ -213,7 +213,7 @@ import PeerCacheTestTraits
     }
 
     @Test func connectionClosesIfChunksAreNotAcknowledged() async throws {
-        try await TransportBench.run(limits: { $0.writeTimeout = .milliseconds(300) }) { bench in
+        try await TransportFixture.run(limits: { $0.writeTimeout = .milliseconds(300) }) { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             send(2 * WireLimits.chunkBytes, on: connection)
             let box = UncheckedBox(peer)

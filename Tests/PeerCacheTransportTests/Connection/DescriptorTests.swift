@@ -36,7 +36,7 @@ import PeerCacheTestTraits
     @Test(.enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_NO_FILES"] != nil, "this test can terminate the test process"))
     func acceptingPausesWhenDescriptorsRunOut() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), lines = Recorder<String>()
-        let bench = try await TransportBench {
+        let bench = try await TransportFixture {
             $0.group = group
             $0.logger = Logger(label: "test") { _ in LineRecorder(lines: lines) }
         }
@@ -63,8 +63,8 @@ import PeerCacheTestTraits
     #if os(Linux)
     /// An inherited socket would keep the port open after this process is killed.
     @Test func childProcessesInheritNoSocket() async throws {
-        let first = try await TransportBench(PeerID(high: 1, low: 1)), seed = first.address
-        let second = try await TransportBench(PeerID(high: 2, low: 2)) { $0.discovery = { [seed] } }
+        let first = try await TransportFixture(PeerID(high: 1, low: 1)), seed = first.address
+        let second = try await TransportFixture(PeerID(high: 2, low: 2)) { $0.discovery = { [seed] } }
         #expect(try await eventually { first.transport.directory.all().count + second.transport.directory.all().count == 2 })
         let ports = [first.port, second.port].map { ":" + String(Int($0) + 0x10000, radix: 16, uppercase: true).dropFirst() }
         // Read to the end, because the kernel returns this file in pieces.

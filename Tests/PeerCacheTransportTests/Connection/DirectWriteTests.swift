@@ -31,7 +31,7 @@ import PeerCacheTestTraits
 
     /// A call does use the event loop if gossip was sent since the last response, so the test makes several attempts.
     @Test func singleCallBypassesEventLoop() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 1)), box = UncheckedBox(peer)
             var (hasWaited, attempts) = (true, 0)
             while hasWaited, attempts < 20 {
@@ -79,7 +79,7 @@ import PeerCacheTestTraits
 
     /// The peer responds without reading, until the socket buffer fills up in the middle of a request.
     @Test func partialDirectWriteIsCompletedLater() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 2), windowBytes: 65_536), box = UncheckedBox(peer)
             let count = 100
             for number in 1...count {

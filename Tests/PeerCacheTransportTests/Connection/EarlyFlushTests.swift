@@ -11,7 +11,7 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct EarlyFlushTests {
     /// The caller receives the first responses while the last requests are still being handled, and eventually receives all of them.
     @Test func firstResponsesAreFlushedBeforeLastRequest() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let count: UInt64 = 100, (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 2))
             let hasRead = DispatchSemaphore(value: 0), wasInTime = Lock(false)
             bench.handler.onRequest.withLock { handler in

@@ -21,9 +21,9 @@ import PeerCacheTestTraits
         return configuration
     }
 
-    private func run(_ body: (TransportBench) async throws -> Void) async throws {
-        let bench = try await TransportBench {
-            $0.handshake = Self.handshake(of: TransportBench.id)
+    private func run(_ body: (TransportFixture) async throws -> Void) async throws {
+        let bench = try await TransportFixture {
+            $0.handshake = Self.handshake(of: TransportFixture.id)
             $0.limits.goodbyeTimeout = .seconds(20)
         }
         do { try await body(bench) } catch {
@@ -34,7 +34,7 @@ import PeerCacheTestTraits
     }
 
     /// Returns a raw peer that has completed the handshake, or `nil` if it was rejected.
-    private func peer(_ bench: TransportBench, windowBytes: CInt = 0) async throws -> UncheckedBox<
+    private func peer(_ bench: TransportFixture, windowBytes: CInt = 0) async throws -> UncheckedBox<
         RawPeer
     >? {
         let (id, port, settings) = (id, bench.port, bench.settings)

@@ -13,7 +13,7 @@ import PeerCacheTestTraits
     private static let malformed = SampleFrame.framed([0xFF, 0xFF, 0xFF])
 
     @Test func malformedFrameClosesConnectionWithGoodbye() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, _) = try await bench.peer(id)
             let box = UncheckedBox(peer)
             let messages = try await RawPeer.blocking {
@@ -29,11 +29,11 @@ import PeerCacheTestTraits
     /// Reconnecting immediately would only repeat the error.
     @Test func peerSendingMalformedFramesIsRedialledWithBackoff() async throws {
         let listener = UncheckedBox(try RawListener()), seed = listener.value.address, id = id
-        let bench = try await TransportBench {
+        let bench = try await TransportFixture {
             $0.discovery = { [seed] }
             $0.gossip.freshDialsMax = 0  // Prevents probes from dialling.
         }
-        let settings = bench.settings, handshake = try TransportBench.handshake(of: id)
+        let settings = bench.settings, handshake = try TransportFixture.handshake(of: id)
         let accepted = Lock(0)
         async let serving: Void = RawPeer.blocking {
             while let peer = listener.value.accept() {
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
             $0.writeTimeout = .seconds(1000)
             $0.goodbyeTimeout = .milliseconds(200)
         }
-        try await TransportBench.run(limits: limits) { bench in
+        try await TransportFixture.run(limits: limits) { bench in
             let (peer, connection) = try await bench.peer(id)
             let value = ByteBuffer(repeating: 1, count: 12 << 20)
             async let call = connection.call(deadlineNanoseconds: .max, large: value) { id, frames in

@@ -33,7 +33,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [1 << 20, 100_000]) func pingOvertakesQueuedValues(bytes: Int) async throws {
-        try await TransportBench.run(limits: Self.limits) { bench in
+        try await TransportFixture.run(limits: Self.limits) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             send(64 << 20 / bytes, valuesOf: bytes, on: connection)
             // Chunks are limited by the window, so only small values fill the socket.
@@ -51,7 +51,7 @@ import PeerCacheTestTraits
 
     /// Large values do not count towards the limit for small items.
     @Test func smallItemsAreAcceptedWhenLargeBudgetIsFull() async throws {
-        try await TransportBench.run(limits: { ($0.largeBytesMax, $0.writeTimeout) = (4 << 20, .seconds(1000)) }) { bench in
+        try await TransportFixture.run(limits: { ($0.largeBytesMax, $0.writeTimeout) = (4 << 20, .seconds(1000)) }) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             // Post values until one is rejected, because some data may already have been sent.
             var isFull = false
@@ -71,7 +71,7 @@ import PeerCacheTestTraits
 
     /// The gossip queue is bounded, and the newest messages are the most useful.
     @Test func stalledConnectionDropsOldestGossip() async throws {
-        try await TransportBench.run(limits: Self.limits) { bench in
+        try await TransportFixture.run(limits: Self.limits) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             send(640, valuesOf: 100_000, on: connection)
             #expect(try await eventually { connection.isStalled })

@@ -8,7 +8,7 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct HandshakeAdmissionTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF1, low: UInt64(number)) }
 
-    private func openIdleConnections(_ bench: TransportBench, _ count: Int, from hosts: ClosedRange<UInt8> = 1...1) async throws
+    private func openIdleConnections(_ bench: TransportFixture, _ count: Int, from hosts: ClosedRange<UInt8> = 1...1) async throws
         -> UncheckedBox<
             [RawPeer]
         >
@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         }
     }
 
-    private func member(_ bench: TransportBench, _ id: PeerID) async throws -> UncheckedBox<RawPeer> {
+    private func member(_ bench: TransportFixture, _ id: PeerID) async throws -> UncheckedBox<RawPeer> {
         let introduction = try bench.introduction(of: id), port = bench.port
         let member = try await RawPeer.blocking {
             let peer = try RawPeer(port: port)
@@ -32,7 +32,7 @@ import PeerCacheTestTraits
 
     /// One address may have 32 pending handshakes. Each further one closes the oldest, so a member at the same address can still connect.
     @Test func perAddressLimitClosesOldestHandshake() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let idle = try await openIdleConnections(bench, 35)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 3 })
             let member = try await member(bench, id(1))
@@ -44,7 +44,7 @@ import PeerCacheTestTraits
     }
 
     @Test func authenticatedConnectionsDoNotCountAsPending() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             var members: [UncheckedBox<RawPeer>] = []
             for number in 1...40 { members.append(try await member(bench, id(number))) }
             #expect(bench.transport.directory.all().count == 40)
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
     }
 
     @Test func closedConnectionsDoNotCountAsPending() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             for number in 1...40 {
                 _ = try await openIdleConnections(bench, 1)
                 withExtendedLifetime(try await member(bench, id(number))) {}
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
 
     #if os(Linux)  // Other systems have only one loopback address.
     @Test func globalLimitClosesOldestHandshake() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let idle = try await openIdleConnections(bench, 8, from: 2...10)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 8 })
             let member = try await member(bench, id(1))

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
     /// Each client sends its handshake and immediately resets the connection. Writing the answer then fails while the transport is still
     /// reading the client's data. Such a connection must not remain registered as established.
     @Test func resetDuringHandshakeLeavesNoConnection() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let introductions = try (1...300).map { try bench.introduction(of: id($0)) }, port = bench.port
             try await RawPeer.blocking {
                 for introduction in introductions {
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
 
     /// Data that follows a goodbye is ignored, so it must not be buffered.
     @Test(arguments: [Goodbye.idle, .replaced, .leaving, .protocolError]) func goodbyeClosesConnection(goodbye: Goodbye) async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let isCut = try await RawPeer.blocking {
                 let peer = try RawPeer(port: port)
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
     /// When many callers request values at once, a response that does not fit in the send queue is replaced with `overloaded`. Responses
     /// without a value are still sent, and the connection stays open.
     @Test func responsesBeyondQueueLimitBecomeOverloaded() async throws {
-        try await TransportBench.run(limits: { $0.outboundBytesMax = 100_000 }) { bench in
+        try await TransportFixture.run(limits: { $0.outboundBytesMax = 100_000 }) { bench in
             let (peer, _) = try await bench.peer(id(1)), box = UncheckedBox(peer), value = [UInt8](repeating: 3, count: 10_000)
             bench.handler.onRequest.withLock { handler in
                 handler = { id, connection in
@@ -89,7 +89,7 @@ import PeerCacheTestTraits
 
     /// Unsolicited chunked responses must not use up the memory that a real response needs.
     @Test func unsolicitedChunkedResponsesReserveNoMemory() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let value = [UInt8](repeating: 3, count: 1000)
             async let served: Bool = RawPeer.blocking {
@@ -125,7 +125,7 @@ import PeerCacheTestTraits
 
     /// New calls on a draining connection would fail immediately, so the directory must stop returning it.
     @Test func drainingDuplicateConnectionGetsNoNewCalls() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let peer = try await RawPeer.blocking {
                 let peer = try RawPeer(port: port)
@@ -150,7 +150,7 @@ import PeerCacheTestTraits
 
     /// Gossip can arrive faster than the machine handles it. The excess is dropped instead of being queued without limit.
     @Test func gossipFloodIsDropped() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let members = (1...2000).map { number in
                 var record = MemberRecord(id: PeerID(high: UInt64(number), low: UInt64(number)), address: ClosedPorts.first)

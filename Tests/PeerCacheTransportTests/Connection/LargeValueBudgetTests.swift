@@ -26,7 +26,7 @@ import PeerCacheTestTraits
 
     /// Runs `body` with a connection whose peer does not read, after two 1 MiB values have used up the budget for large values.
     private func withFullConnection(_ body: @escaping @Sendable (PeerConnection, UncheckedBox<RawPeer>) async throws -> Void) async throws {
-        try await TransportBench.run(limits: { ($0.largeBytesMax, $0.writeTimeout) = (2 << 20, .seconds(1000)) }) { bench in
+        try await TransportFixture.run(limits: { ($0.largeBytesMax, $0.writeTimeout) = (2 << 20, .seconds(1000)) }) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             let box = UncheckedBox(peer)
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -81,7 +81,7 @@ import PeerCacheTestTraits
     }
 
     @Test func largeResponsesAreAdmittedInOrder() async throws {
-        try await TransportBench.run(limits: { $0.largeBytesMax = 2 << 20 }) { bench in
+        try await TransportFixture.run(limits: { $0.largeBytesMax = 2 << 20 }) { bench in
             let (peer, connection) = try await bench.peer(id)
             let started = Recorder<UInt64>()
             for id in 1...4 as ClosedRange<UInt64> {
@@ -97,7 +97,7 @@ import PeerCacheTestTraits
             frames.append(request)
             _ = peer.write(Array(frames.take(hlc: 0).readableBytesView))
             #expect(try await eventually { bench.handler.requests == 1 })
-            connection.releaseReservation(room: Self.megabyte)
+            connection.releaseReservation(bytes: Self.megabyte)
             #expect(started.all == [1, 2, 4])
             peer.closeBothWays()
         }

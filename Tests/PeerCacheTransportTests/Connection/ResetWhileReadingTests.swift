@@ -11,7 +11,7 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct ResetWhileReadingTests {
     /// The first responses are flushed in the middle of a frame. That write fails, and NIO then reads the remaining bytes reentrantly.
     @Test func reentrantReadDoesNotCorruptCurrentFrame() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             for round in 1...20 as ClosedRange<UInt64> {
                 var peer: RawPeer? = try await bench.peer(PeerID(high: 0xF1, low: round)).0
                 let isReset = DispatchSemaphore(value: 0), seen = Lock<[UInt64]>([]), closed = bench.handler.closed

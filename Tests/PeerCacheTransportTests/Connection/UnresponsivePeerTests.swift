@@ -27,7 +27,7 @@ import PeerCacheTestTraits
     }
 
     @Test func callsFailFastUntilUnresponsivePeerRecovers() async throws {
-        try await TransportBench.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
+        try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             #expect(await call(connection) == .failure(.timedOut))
             // If they did not fail immediately, each of these calls would take a second.
@@ -51,7 +51,7 @@ import PeerCacheTestTraits
     }
 
     @Test func silenceLimitEndsACallBeforeThePeerCountsAsUnresponsive() async throws {
-        try await TransportBench.run(limits: { $0.unresponsiveTimeout = .seconds(10_000) }) { bench in
+        try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(10_000) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             #expect(await call(connection, silenceLimit: 300_000_000) == .failure(.timedOut))
             let isSent = Lock(false)
@@ -67,7 +67,7 @@ import PeerCacheTestTraits
 
     /// A peer that responds to liveness probes may take as long as the deadline allows.
     @Test func slowPeerThatAnswersProbesDoesNotTimeOut() async throws {
-        try await TransportBench.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
+        try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             let box = UncheckedBox(peer), answers = answers
             async let questions = RawPeer.blocking {

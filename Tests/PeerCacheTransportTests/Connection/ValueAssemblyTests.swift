@@ -16,7 +16,7 @@ private final class Bench {
     func begin(_ id: UInt64, _ header: ValueAssembly.Header, bytes: UInt64, now: Int64 = 0) -> Bool {
         assembly.begin(id: id, header: header, bytes: bytes, nowNanoseconds: now)
     }
-    func add(_ chunk: [UInt8], _ id: UInt64, isResponse: Bool = false) throws -> ValueAssembly.Complete? {
+    func add(_ chunk: [UInt8], _ id: UInt64, isResponse: Bool = false) throws -> ValueAssembly.CompleteValue? {
         try chunk.withUnsafeBytes { try assembly.add($0, id: id, isResponse: isResponse) }
     }
     func cancel(_ id: UInt64) { assembly.cancel(id: id) }

@@ -119,7 +119,7 @@ import PeerCacheTestTraits
 
     /// Collects blocks in the order of their frame numbers.
     private final class Blocks: Sendable {
-        let all = Lock<[OutgoingFrames]>([])
+        let all = Lock<[NumberedFrames]>([])
     }
 
     /// Frames are numbered in order but can be encrypted in any order, even across a key rotation.

@@ -14,8 +14,8 @@ import PeerCacheTestTraits
     @Test func ipv4ListenerAdvertisesIPv4Address() async throws {
         let unknown = PeerAddress(host: "0.0.0.0", port: 0)
         var configuration = TransportConfiguration(
-            handshake: try TransportBench.handshake(of: TransportBench.id), settings: SettingsFingerprint(hashKey: 7), bind: unknown,
-            record: MemberRecord(id: TransportBench.id, address: unknown), group: MultiThreadedEventLoopGroup.singleton,
+            handshake: try TransportFixture.handshake(of: TransportFixture.id), settings: SettingsFingerprint(hashKey: 7), bind: unknown,
+            record: MemberRecord(id: TransportFixture.id, address: unknown), group: MultiThreadedEventLoopGroup.singleton,
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
         configuration.discovery = { ["::1", "127.0.0.1"].map { PeerAddress(host: $0, port: 7600) } }
         // The transport is never started, so it neither listens nor dials.

@@ -15,9 +15,9 @@ import PeerCacheTestTraits
     /// If both peers have just started, the clock that is behind moves forward, regardless of which peer dials.
     @Test(arguments: [true, false]) func newPeersAgreeOnLaterClock(isDialledByTheOneAhead: Bool) async throws {
         let right = ClusterClock(), wrong = ClusterClock(wall: Self.ahead)
-        let listener = try await TransportBench(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? right : wrong)
+        let listener = try await TransportFixture(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? right : wrong)
         let seed = listener.address
-        let dialer = try await TransportBench(PeerID(high: 2, low: 2), clock: isDialledByTheOneAhead ? wrong : right) {
+        let dialer = try await TransportFixture(PeerID(high: 2, low: 2), clock: isDialledByTheOneAhead ? wrong : right) {
             $0.discovery = { [seed] }
         }
         _ = try await dialer.connection(to: PeerID(high: 1, low: 1))
@@ -31,9 +31,9 @@ import PeerCacheTestTraits
     /// A new peer whose clock is ahead must restart with the time of the established peer.
     @Test(arguments: [true, false]) func newPeerDoesNotMoveEstablishedClock(isDialledByTheOneAhead: Bool) async throws {
         let running = ClusterClock(ageMilliseconds: 3_600_000), wrong = ClusterClock(wall: Self.ahead)
-        let listener = try await TransportBench(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? running : wrong)
+        let listener = try await TransportFixture(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? running : wrong)
         let seed = listener.address
-        let dialer = try await TransportBench(PeerID(high: 2, low: 2), clock: isDialledByTheOneAhead ? wrong : running) {
+        let dialer = try await TransportFixture(PeerID(high: 2, low: 2), clock: isDialledByTheOneAhead ? wrong : running) {
             $0.discovery = { [seed] }
         }
         for await _ in (isDialledByTheOneAhead ? dialer : listener).transport.clockResets { break }
@@ -47,14 +47,14 @@ import PeerCacheTestTraits
 
     @Test func mintNeverExceedsItsLimit() {
         let clock = ClusterClock(), now = clock.reading() >> 16
-        #expect(clock.mint(above: 0, until: now - 1) == nil)
-        #expect(clock.mint(above: 0, until: now + 60_000) != nil)
+        #expect(clock.nextReading(above: 0, until: now - 1) == nil)
+        #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
         // Both the hybrid clock and the `above` argument can be ahead of the wall clock.
         #expect(clock.merge((now + 5_000) << 16))
-        #expect(clock.mint(above: 0, until: now + 4_000) == nil)
-        #expect(clock.mint(above: (now + 8_000) << 16, until: now + 7_000) == nil)
+        #expect(clock.nextReading(above: 0, until: now + 4_000) == nil)
+        #expect(clock.nextReading(above: (now + 8_000) << 16, until: now + 7_000) == nil)
         #expect(clock.reading() >> 16 >= now + 8_000, "the clock advances even if minting is refused")
-        #expect(clock.mint(above: 0, until: now + 60_000) != nil)
+        #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
     }
 
     /// A peer whose clock is too far behind would close the connection itself. The transport must reject it first, because the peer would
@@ -83,8 +83,8 @@ import PeerCacheTestTraits
     private static let id = PeerID(high: 0xF0, low: 1)
 
     /// Runs `body` with a transport that has been up for an hour.
-    private func run(_ body: (TransportBench) async throws -> Void) async throws {
-        let bench = try await TransportBench(clock: ClusterClock(ageMilliseconds: 3_600_000))
+    private func run(_ body: (TransportFixture) async throws -> Void) async throws {
+        let bench = try await TransportFixture(clock: ClusterClock(ageMilliseconds: 3_600_000))
         do { try await body(bench) } catch {
             await bench.stop()
             throw error

@@ -10,9 +10,9 @@ import PeerCacheTestTraits
     private let id = PeerID(high: 0xF0, low: 1)
 
     /// Runs `body` with a transport that dials the listener.
-    private func dialling(_ listener: RawListener, _ body: (TransportBench) async throws -> Void) async throws {
+    private func dialling(_ listener: RawListener, _ body: (TransportFixture) async throws -> Void) async throws {
         let seed = listener.address
-        let bench = try await TransportBench {
+        let bench = try await TransportFixture {
             $0.discovery = { [seed] }
             $0.gossip.dialTimeout = .milliseconds(200)
         }
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         await bench.stop()
     }
 
-    private func firstEvidence(_ bench: TransportBench) async throws -> GossipMachine.ConnectionOutcome? {
+    private func firstEvidence(_ bench: TransportFixture) async throws -> GossipMachine.ConnectionOutcome? {
         _ = try await eventually { !bench.evidence.isEmpty }
         return bench.evidence.first
     }
@@ -88,7 +88,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [true, false]) func closeWithoutGoodbyeIsReportedAsBroken(byReset: Bool) async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             var peer: RawPeer? = try await bench.peer(id).0
             if byReset { peer?.closeByReset() } else { peer?.closeBothWays() }
             peer = nil
@@ -101,7 +101,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [Goodbye.idle, .duplicate, .replaced, .leaving, .protocolError])
     func goodbyeIsReportedWithItsReason(goodbye: Goodbye) async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, _) = try await bench.peer(id)
             #expect(peer.write(SampleFrame.bytes(of: [.goodbye(goodbye)])))
             peer.closeBothWays()
@@ -118,12 +118,12 @@ import PeerCacheTestTraits
             $0.gossip.resolveEveryPartial = .milliseconds(50)
         }
         let benches = [
-            try await TransportBench(PeerID(high: 1, low: 1), configure: configure),
-            try await TransportBench(PeerID(high: 2, low: 2), configure: configure),
+            try await TransportFixture(PeerID(high: 1, low: 1), configure: configure),
+            try await TransportFixture(PeerID(high: 2, low: 2), configure: configure),
         ]
         for bench in benches { addresses.append(bench.address) }
-        func opened(_ bench: TransportBench) -> Int { Int(bench.transport.counts.connectionsOpened) }
-        func ended(_ bench: TransportBench) -> Int { bench.evidence.count { if case .closedByPeer = $0 { true } else { false } } }
+        func opened(_ bench: TransportFixture) -> Int { Int(bench.transport.counts.connectionsOpened) }
+        func ended(_ bench: TransportFixture) -> Int { bench.evidence.count { if case .closedByPeer = $0 { true } else { false } } }
         #expect(
             try await eventually { opened(benches[0]) == opened(benches[1]) && benches.allSatisfy { opened($0) == ended($0) + 1 } },
             "\(benches.map { ($0.transport.counts, $0.evidence) })")

@@ -8,10 +8,10 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(1))) struct EventFloodTests {
     /// A peer that was declared dead must clear its store, so a flood of other events must not displace `selfRefuted`.
     @Test func noEventIsLost() async throws {
-        try await TransportBench.run { bench in
+        try await TransportFixture.run { bench in
             let (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             let dead = Member(
-                MemberRecord(id: TransportBench.id, address: bench.address), status: .dead, cause: .silent,
+                MemberRecord(id: TransportFixture.id, address: bench.address), status: .dead, cause: .silent,
                 since: bench.transport.clock.reading())
             let accusation = OwnedMessage.gossip(.updates(placement: 0, [MemberUpdate(dead, withRecord: false)]))
             let newcomers = (10_001...12_000).map { number in

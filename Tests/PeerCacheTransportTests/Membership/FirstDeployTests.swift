@@ -13,13 +13,13 @@ import PeerCacheTestTraits
             return (peers.map { ($0.port, $0.host) }, peers.isEmpty ? 3 : 0)
         }
         try await NameServer.run(answering: answer) { server in
-            var benches: [TransportBench] = []
+            var benches: [TransportFixture] = []
             for number in 1...3 {
                 benches.append(
-                    try await TransportBench(PeerID(high: UInt64(number), low: UInt64(number))) {
+                    try await TransportFixture(PeerID(high: UInt64(number), low: UInt64(number))) {
                         $0.advertisedHost = "pod-\(number).test"
                         $0.gossip.expectsOwnAddressInDiscovery = true
-                        $0.gossip.searchMax = .milliseconds(1)
+                        $0.gossip.searchTimeout = .milliseconds(1)
                         $0.discovery = {
                             try await AddressResolver.services(of: "_cache._tcp.shop.", serverPort: server) { host, port in
                                 [PeerAddress(host: host, port: port)]
@@ -28,7 +28,7 @@ import PeerCacheTestTraits
                     })
             }
             let peers = benches
-            func isAlone(_ bench: TransportBench) -> Bool {
+            func isAlone(_ bench: TransportFixture) -> Bool {
                 bench.transport.bootstrapStatus == nil && bench.transport.view?.members.count == 1
             }
             #expect(try await eventually { peers.allSatisfy { $0.transport.bootstrapStatus == .unlisted } })
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
     /// A developer starts one instance with `.dns("localhost", …)`. It counts as listed once a dial reaches it, whatever it advertises.
     @Test(arguments: [nil, "laptop.test"]) func singleLocalPeerStartsAloneImmediately(advertising host: String?) async throws {
         let port = Lock<UInt16?>(nil)
-        let bench = try await TransportBench {
+        let bench = try await TransportFixture {
             $0.advertisedHost = host
             $0.gossip.expectsOwnAddressInDiscovery = true
             $0.discovery = {

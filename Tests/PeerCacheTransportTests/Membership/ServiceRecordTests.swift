@@ -46,7 +46,7 @@ import PeerCacheTestTraits
         let lookups = Lock(0), waiting = Lock<[CheckedContinuation<Void, Never>]>([])
         defer { for continuation in waiting.withLock({ $0 }) { continuation.resume() } }
         let lines = Recorder<String>()
-        let bench = try await TransportBench {
+        let bench = try await TransportFixture {
             $0.logger = Logger(label: "test") { _ in LineRecorder(lines: lines) }
             $0.discoveryTimeout = .milliseconds(50)
             $0.gossip.resolveEveryAlone = .milliseconds(100)

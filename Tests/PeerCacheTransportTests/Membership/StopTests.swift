@@ -13,7 +13,7 @@ import PeerCacheTestTraits
     /// Otherwise, the other peers would see a crash.
     @Test func stopAnnouncesLeftBeforeClosingConnections() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 4), id = PeerID(high: 0xF0, low: 1)
-        let bench = try await TransportBench {
+        let bench = try await TransportFixture {
             $0.group = group
         } onEvent: { event in
             // The delay only forces the ordering under test.
@@ -26,7 +26,7 @@ import PeerCacheTestTraits
         let messages = try await received
         let left = messages.firstIndex { message in
             guard case .gossip(.updates(_, let claims)) = message else { return false }
-            return claims.contains { $0.id == TransportBench.id && $0.status == .left }
+            return claims.contains { $0.id == TransportFixture.id && $0.status == .left }
         }
         #expect(left != nil)
         #expect(messages.last == .goodbye(.leaving))
@@ -35,9 +35,9 @@ import PeerCacheTestTraits
 
     @Test func stopReturnsAndStartThrowsAfterEventLoopShutdown() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
-        let bench = try await TransportBench { $0.group = group }
+        let bench = try await TransportFixture { $0.group = group }
         try await group.shutdownGracefully()
         await bench.stop()
-        await #expect(throws: EventLoopShutDownError.self) { try await TransportBench { $0.group = group } }
+        await #expect(throws: EventLoopShutDownError.self) { try await TransportFixture { $0.group = group } }
     }
 }

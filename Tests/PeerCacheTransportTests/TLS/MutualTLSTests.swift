@@ -24,11 +24,11 @@ import PeerCacheTestTraits
     /// Runs `body` with two transports, one of which dials the other through a relay.
     private func connect(
         _ configureDialer: (inout TransportConfiguration) -> Void, to configureListener: (inout TransportConfiguration) -> Void,
-        _ body: (_ dialer: TransportBench, _ listener: TransportBench, Relay) async throws -> Void
+        _ body: (_ dialer: TransportFixture, _ listener: TransportFixture, Relay) async throws -> Void
     ) async throws {
-        let listener = try await TransportBench(Self.listener, configure: configureListener)
+        let listener = try await TransportFixture(Self.listener, configure: configureListener)
         let relay = try await Relay(to: listener.port), seed = relay.address
-        let dialer = try await TransportBench(Self.dialer) { configuration in
+        let dialer = try await TransportFixture(Self.dialer) { configuration in
             configuration.discovery = { [seed] }
             configuration.gossip.foreignCooldown = .milliseconds(100)
             configureDialer(&configuration)

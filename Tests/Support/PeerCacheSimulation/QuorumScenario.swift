@@ -66,7 +66,7 @@ package struct QuorumScenario: Sendable {
 
     package var seed: UInt64
     package var profile: Profile
-    package var scheme: QuorumScheme
+    package var quorumSizes: QuorumSizes
     package var peers: Int
     package var keys: Int
     package var operations: Int
@@ -108,8 +108,8 @@ package struct QuorumScenario: Sendable {
         let numbers = [(3, 2, 2), (3, 2, 2), (3, 2, 2), (5, 3, 3), (5, 2, 4), (2, 1, 2), (2, 2, 1), (3, 1, 3), (3, 3, 1), (4, 3, 2)]
         let (copies, readFrom, ackedBy) =
             profile == .plain || profile == .mixed ? numbers[draw(Array(numbers.indices))] : numbers[draw([0, 0, 0, 3, 4])]
-        scheme = QuorumScheme(copies: copies, readFrom: readFrom, ackedBy: ackedBy) ?? QuorumScheme.majorityOfThree
-        peers = max(scheme.copies, draw([3, 4, 5])) + (profile == .split ? draw([0, 1, 2]) : 0)
+        quorumSizes = QuorumSizes(copies: copies, readFrom: readFrom, ackedBy: ackedBy) ?? QuorumSizes.majorityOfThree
+        peers = max(quorumSizes.copies, draw([3, 4, 5])) + (profile == .split ? draw([0, 1, 2]) : 0)
         keys = draw([1, 1, 2])
         operations = 8 + draw([0, 1, 2, 3, 4])
         span = draw([40, 100, 200])
@@ -131,10 +131,10 @@ package struct QuorumScenario: Sendable {
     }
 }
 
-extension QuorumScheme {
+extension QuorumSizes {
     /// Three replicas with read and write quorums of two.
-    package static var majorityOfThree: QuorumScheme {
-        guard let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2) else { preconditionFailure("R + W > N holds") }
+    package static var majorityOfThree: QuorumSizes {
+        guard let scheme = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { preconditionFailure("R + W > N holds") }
         return scheme
     }
 }

@@ -2,7 +2,7 @@
 package struct QuorumStatistics: Sendable {
     package var hits = 0, misses = 0, writes = 0, indeterminate = 0, noQuorum = 0
     package var abstained = 0, wrongPlacement = 0, writeBacks = 0, merges = 0, votes = 0, crashes = 0, splits = 0, evictions = 0
-    package var expired = 0, repairs = 0, shipped = 0, fills = 0, voidLeases = 0, nonVotingRuns = 0
+    package var expired = 0, repairs = 0, repairedEntries = 0, fills = 0, voidLeases = 0, nonVotingRuns = 0
 
     package init() {}
 
@@ -12,7 +12,7 @@ package struct QuorumStatistics: Sendable {
             ("hits", \.hits), ("misses", \.misses), ("writes", \.writes), ("indeterminate", \.indeterminate), ("no quorum", \.noQuorum),
             ("abstained", \.abstained), ("wrong placement", \.wrongPlacement), ("write-backs", \.writeBacks), ("merges", \.merges),
             ("votes", \.votes), ("crashes", \.crashes), ("splits", \.splits), ("evictions", \.evictions), ("expired", \.expired),
-            ("repairs among voters", \.repairs), ("shipped", \.shipped),
+            ("repairs among voters", \.repairs), ("shipped", \.repairedEntries),
             ("fills", \.fills), ("void leases", \.voidLeases), ("silent", \.nonVotingRuns),
         ]
     }

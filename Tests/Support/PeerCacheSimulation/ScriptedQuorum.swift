@@ -6,7 +6,7 @@ internal import PeerCacheStore
 ///
 /// As in ``SimulatedQuorum``, the stores, state machines, reads and writes are the library's own code.
 package struct ScriptedQuorum {
-    package enum Kind: Sendable { case seal, sealed, pull, page, query, queryResponse, apply, applied, repair }
+    package enum Kind: Sendable { case seal, sealed, pull, transferBatch, query, queryResponse, apply, applied, repair }
 
     /// Describes a message in flight, so that a test can decide whether to deliver it.
     package struct Envelope: Sendable {
@@ -29,19 +29,21 @@ package struct ScriptedQuorum {
 
     /// - Parameter offsets: How far each peer's wall clock is ahead, in milliseconds. One peer is created per element.
     package init(
-        offsets: [UInt64], keys: Int = 1, scheme: QuorumScheme = .majorityOfThree, minimumPeers: Int? = nil,
+        offsets: [UInt64], keys: Int = 1, quorumSizes scheme: QuorumSizes = .majorityOfThree, minimumPeers: Int? = nil,
         mutant: QuorumScenario.Mutant? = nil
     ) throws {
         var scenario = QuorumScenario(seed: 1, profile: .plain, mutant: mutant)
-        (scenario.scheme, scenario.peers, scenario.keys, scenario.sharesBucket) = (scheme, offsets.count, keys, true)
+        (scenario.quorumSizes, scenario.peers, scenario.keys, scenario.sharesBucket) = (quorumSizes, offsets.count, keys, true)
         (scenario.skew, scenario.minimumPeers) = (0, minimumPeers)
         quorum = try SimulatedQuorum(scenario, Self.placements.get(), isScripted: true)
         for (index, offset) in offsets.enumerated() { quorum.peers[index].offset = offset }
     }
 
     /// Creates `count` peers with synchronized clocks.
-    package init(peers count: Int, keys: Int = 1, scheme: QuorumScheme = .majorityOfThree, mutant: QuorumScenario.Mutant? = nil) throws {
-        try self.init(offsets: Array(repeating: 0, count: count), keys: keys, scheme: scheme, mutant: mutant)
+    package init(peers count: Int, keys: Int = 1, quorumSizes scheme: QuorumSizes = .majorityOfThree, mutant: QuorumScenario.Mutant? = nil)
+        throws
+    {
+        try self.init(offsets: Array(repeating: 0, count: count), keys: keys, quorumSizes: quorumSizes, mutant: mutant)
     }
 
     // MARK: Members
@@ -149,7 +151,7 @@ package struct ScriptedQuorum {
     package mutating func retry(_ id: Int) { quorum.startAttempt(id) }
 
     /// Makes the operation time out.
-    package mutating func giveUp(_ id: Int) { quorum.giveUp(id) }
+    package mutating func timeOut(_ id: Int) { quorum.giveUp(id) }
 
     /// Runs a write whose stamp query reaches only `queried` and whose value reaches only `reached`. Its other messages stay in flight.
     @discardableResult package mutating func set(
@@ -188,7 +190,7 @@ package struct ScriptedQuorum {
         let id = beginGet(key: key, at: caller)
         drive(id, asking: voters, reaching: voters)
         lose { $0.operation == id }
-        if outcome(id) == .pending { giveUp(id) }
+        if outcome(id) == .pending { timeOut(id) }
         return outcome(id)
     }
 
@@ -202,7 +204,7 @@ package struct ScriptedQuorum {
     package mutating func evict(_ peer: Int, key: Int = 0) { quorum.evict(peer, key) }
 
     /// Makes the next write at `peer` fail for lack of room.
-    package mutating func refuse(at peer: Int) { quorum.peers[peer].rejectsNextWrite = true }
+    package mutating func rejectNextWrite(at peer: Int) { quorum.peers[peer].rejectsNextWrite = true }
 
     package func latestKnownStamp(_ peer: Int, key: Int = 0) -> Stamp { quorum.latestKnownStamp(peer, key) }
 
@@ -224,12 +226,12 @@ extension ScriptedQuorum.Envelope {
         case .seal: kind = .seal
         case .sealed: kind = .sealed
         case .pull: kind = .pull
-        case .page: kind = .page
+        case .transferBatch: kind = .transferBatch
         case .query(let attempt, _): (kind, operation) = (.query, attempt.operation)
         case .queryResponse(let attempt, _, _): (kind, operation) = (.queryResponse, attempt.operation)
         case .apply(let attempt, _, _): (kind, operation) = (.apply, attempt.operation)
         case .applied(let attempt, _, _): (kind, operation) = (.applied, attempt.operation)
-        case .compare, .compared, .ship: kind = .repair
+        case .compare, .compared, .repairEntry: kind = .repair
         }
     }
 }

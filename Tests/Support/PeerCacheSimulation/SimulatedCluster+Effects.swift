@@ -12,7 +12,7 @@ extension SimulatedCluster {
             mix(.close, UInt64(goodbye.rawValue), id, peer)
             close(id, goodbye, by: peer)
         case .resolve: network.schedule(.discovered(process: peer.number), at: time + 500_000)
-        case .event(let event): note(event, by: peer)
+        case .event(let event): record(event, by: peer)
         case .trace(let trace): onTrace?(peer.number, trace)
         }
     }
@@ -20,13 +20,13 @@ extension SimulatedCluster {
     private func dial(_ id: ConnectionID, _ address: PeerAddress, _ limit: Int64, by peer: SimulatedPeer) {
         mix(.dial, publicHash(address.host), id, peer)
         let stream = network.makeStream(from: peer.seat)
-        stream.ends[0].process = peer.number
-        stream.ends[0].connection = id
+        stream.endpoints[0].process = peer.number
+        stream.endpoints[0].connection = id
         if peer.dials.updateValue(stream, forKey: id) != nil { recordViolation("peer \(peer.number) used connection \(id) twice") }
         counts.dials += 1
         counts.dialsMax = max(counts.dialsMax, peer.dials.count)
         network.schedule(.dialLimit(stream), at: time + limit)
-        if network.hosts[peer.seat].refusesOutbound { return network.schedule(.refusedHere(stream), at: time + 200_000) }
+        if network.hosts[peer.seat].refusesOutbound { return network.schedule(.refusedLocally(stream), at: time + 200_000) }
         // If there is no host at the address, the dial times out.
         if let seat = seats[address] { network.dial(stream, target: seat) }
     }
@@ -65,9 +65,9 @@ extension SimulatedCluster {
     private func close(_ id: ConnectionID, _ goodbye: Goodbye, by peer: SimulatedPeer) {
         if let stream = peer.dials.removeValue(forKey: id) { return network.abort(stream, end: 0) }
         guard let (stream, end) = peer.connections[id] else { return }
-        peer.removeConnection(id, of: peers[stream.ends[1 - end].process].id)
+        peer.removeConnection(id, of: peers[stream.endpoints[1 - end].process].id)
         network.send(.end(goodbye), bytes: 8, on: stream, from: end)
-        stream.ends[end].stage = .closed
+        stream.endpoints[end].stage = .closed
     }
 
     // MARK: Discovery
@@ -77,7 +77,7 @@ extension SimulatedCluster {
         let right = { self.network.hosts.indices.filter { self.network.hosts[$0].process >= 0 }.map(Self.address) }
         switch discovery[peer.seat] {
         case .right: return right()
-        case .stale: return staleAnswers[peer.seat]
+        case .stale: return staleSeeds[peer.seat]
         case .empty: return []
         case .partial(let count): return Array(right().prefix(count))
         case .failing: return nil

@@ -127,12 +127,12 @@ extension SimulatedCluster {
         let handshakes = peer.handshakes.keys.sorted().compactMap { peer.handshakes[$0] }.map { (stream: $0, end: 1) }
         for (stream, end) in open + dials + handshakes {
             if isSilent {
-                stream.ends[end].sender = StreamSender()
-                stream.ends[end].timerSetFor = nil
-            } else if stream.ends[end].stage != .dialling {
+                stream.endpoints[end].sender = StreamSender()
+                stream.endpoints[end].timerSetFor = nil
+            } else if stream.endpoints[end].stage != .dialling {
                 network.send(.end(nil), bytes: 0, on: stream, from: end)
             }
-            stream.ends[end].stage = .closed
+            stream.endpoints[end].stage = .closed
         }
         peer.connections.removeAll()
         peer.dials.removeAll()
@@ -203,7 +203,7 @@ extension SimulatedCluster {
         for seat in chosen where seat < discovery.count {
             let answer = network.hosts.indices.filter { network.hosts[$0].process >= 0 }.map(Self.address)
             // No process is running, so make up addresses from an earlier deployment.
-            staleAnswers[seat] = answer.isEmpty ? (0..<3).map { Self.address(60_000 + $0) } : answer
+            staleSeeds[seat] = answer.isEmpty ? (0..<3).map { Self.address(60_000 + $0) } : answer
             discovery[seat] = state
         }
         return undo(after: duration) { cluster in

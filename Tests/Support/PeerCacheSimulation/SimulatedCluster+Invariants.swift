@@ -5,7 +5,7 @@ internal import PeerCacheMembership
 extension SimulatedCluster {
     // MARK: Events
 
-    func note(_ event: MembershipEvent, by peer: SimulatedPeer) {
+    func record(_ event: MembershipEvent, by peer: SimulatedPeer) {
         switch event {
         case .joined(let record):
             counts.joined += 1

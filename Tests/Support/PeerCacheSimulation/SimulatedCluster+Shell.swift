@@ -23,15 +23,15 @@ extension SimulatedCluster {
     }
 
     private func detectLivelock(of peer: SimulatedPeer) {
-        if peer.lastInputAt != time { (peer.lastInputAt, peer.inputsNow) = (time, 0) }
-        peer.inputsNow += 1
-        if peer.inputsNow == 100_000 { recordViolation("peer \(peer.number) handled 100,000 inputs without time advancing") }
+        if peer.lastInputAt != time { (peer.lastInputAt, peer.inputsAtSameTime) = (time, 0) }
+        peer.inputsAtSameTime += 1
+        if peer.inputsAtSameTime == 100_000 { recordViolation("peer \(peer.number) handled 100,000 inputs without time advancing") }
     }
 
     private func setTimer(of peer: SimulatedPeer) {
         guard var deadline = peer.deadline else { return }
         // Virtual time would stop if a machine kept requesting a tick in the past.
-        if deadline <= time, peer.inputsNow > 1_000 { deadline = time + 1_000_000 }
+        if deadline <= time, peer.inputsAtSameTime > 1_000 { deadline = time + 1_000_000 }
         if let wakesAt = peer.wakesAt, wakesAt <= deadline { return }
         peer.wakesAt = max(deadline, time)
         network.schedule(.wake(process: peer.number, at: max(deadline, time)), at: deadline)
@@ -48,14 +48,16 @@ extension SimulatedCluster {
 
     func take(_ event: SimulatedNetwork.ProcessEvent) {
         switch event {
-        case .connected(let stream): submit(.connected(stream), peers[stream.ends[0].process])
+        case .connected(let stream): submit(.connected(stream), peers[stream.endpoints[0].process])
         case .refused(let stream): endDial(stream, .refused)
         case .delivered(let payload, let stream, let end):
-            submit(.delivered(payload, stream, end: end), peers[stream.ends[end].process])
-        case .message(let frame, let stream, let end): submit(.message(frame, stream, end: end), peers[stream.ends[end].process])
+            submit(.delivered(payload, stream, end: end), peers[stream.endpoints[end].process])
+        case .message(let frame, let stream, let end): submit(.message(frame, stream, end: end), peers[stream.endpoints[end].process])
         case .reset(let stream, let end): endConnection(stream, end, .resetByPeer)
         case .expired(let stream, let end):
-            if stream.ends[0].stage != .established, end == 0, peers[stream.ends[0].process].dials[stream.ends[0].connection] != nil {
+            if stream.endpoints[0].stage != .established, end == 0,
+                peers[stream.endpoints[0].process].dials[stream.endpoints[0].connection] != nil
+            {
                 endDial(stream, .timedOut)
             } else {
                 endConnection(stream, end, .timedOut)
@@ -68,11 +70,11 @@ extension SimulatedCluster {
         switch timer {
         case .wake(let process, let at): wake(peers[process], at: at)
         case .dialLimit(let stream):
-            guard peers[stream.ends[0].process].dials[stream.ends[0].connection] === stream else { return }
+            guard peers[stream.endpoints[0].process].dials[stream.endpoints[0].connection] === stream else { return }
             network.abort(stream, end: 0)
             endDial(stream, .timedOut)
-        case .refusedHere(let stream):
-            stream.ends[0].stage = .closed
+        case .refusedLocally(let stream):
+            stream.endpoints[0].stage = .closed
             endDial(stream, .refused)
         case .resume(let process, let generation):
             if peers[process].pauseGeneration == generation { resume(peers[process]) }
@@ -80,20 +82,20 @@ extension SimulatedCluster {
             let peer = peers[process]
             if peer.isUp, !peer.isPaused, !peer.pendingInputs.isEmpty { handle(peer.pendingInputs.removeFirst(), at: peer) }
         case .discovered(let process): submit(.discovered, peers[process])
-        case .action(let number): act(number)
+        case .action(let number): runAction(number)
         }
     }
 
     private func endDial(_ stream: SimulatedStream, _ evidence: GossipMachine.ConnectionOutcome) {
-        let peer = peers[stream.ends[0].process]
-        guard peer.dials.removeValue(forKey: stream.ends[0].connection) != nil else { return }
-        submit(.evidence(stream.ends[0].connection, evidence), peer)
+        let peer = peers[stream.endpoints[0].process]
+        guard peer.dials.removeValue(forKey: stream.endpoints[0].connection) != nil else { return }
+        submit(.evidence(stream.endpoints[0].connection, evidence), peer)
     }
 
     private func endConnection(_ stream: SimulatedStream, _ end: Int, _ evidence: GossipMachine.ConnectionOutcome) {
-        let process = stream.ends[end].process
+        let process = stream.endpoints[end].process
         guard process >= 0 else { return }
-        let peer = peers[process], connection = stream.ends[end].connection
+        let peer = peers[process], connection = stream.endpoints[end].connection
         peer.handshakes[stream.number] = nil
         guard peer.connections[connection]?.stream === stream else { return }
         submit(.evidence(connection, evidence), peer)
@@ -126,15 +128,15 @@ extension SimulatedCluster {
     private func handle(_ pending: SimulatedPeer.PendingInput, at peer: SimulatedPeer) {
         switch pending {
         case .connected(let stream):
-            guard stream.ends[0].stage == .connected else { return }
+            guard stream.endpoints[0].stage == .connected else { return }
             network.send(.hello, bytes: 128, on: stream, from: 0)
         case .delivered(let payload, let stream, let end): delivered(payload, stream, end, at: peer)
         case .message(let frame, let stream, let end):
-            if stream.ends[end].stage == .established { take(frame, stream, end, at: peer) }
+            if stream.endpoints[end].stage == .established { take(frame, stream, end, at: peer) }
         case .evidence(let connection, let evidence):
             if let (stream, end) = peer.connections[connection] {
-                peer.removeConnection(connection, of: peers[stream.ends[1 - end].process].id)
-                stream.ends[end].stage = .closed
+                peer.removeConnection(connection, of: peers[stream.endpoints[1 - end].process].id)
+                stream.endpoints[end].stage = .closed
             }
             mix(.evidence, evidence.code, connection, peer)
             input(.connection(connection, evidence), to: peer)
@@ -146,23 +148,23 @@ extension SimulatedCluster {
     }
 
     private func delivered(_ payload: StreamPayload, _ stream: SimulatedStream, _ end: Int, at peer: SimulatedPeer) {
-        guard stream.ends[end].stage != .closed else { return }
+        guard stream.endpoints[end].stage != .closed else { return }
         switch payload {
         case .hello:
-            let dialer = peers[stream.ends[0].process]
+            let dialer = peers[stream.endpoints[0].process]
             let answer = answer(to: dialer, by: peer)
             peer.handshakes[stream.number] = stream
             network.send(.answer(answer), bytes: 200, on: stream, from: 1)
             if case .foreign = answer {
-                stream.ends[1].stage = .closed
+                stream.endpoints[1].stage = .closed
                 peer.handshakes[stream.number] = nil
             }
         case .answer(let answer):
-            let connection = stream.ends[0].connection
+            let connection = stream.endpoints[0].connection
             guard peer.dials.removeValue(forKey: connection) != nil else { return }
             switch answer {
             case .foreign(let reason):
-                stream.ends[0].stage = .closed
+                stream.endpoints[0].stage = .closed
                 mix(.evidence, UInt64(reason.rawValue) + 16, connection, peer)
                 input(.connection(connection, .foreign(reason)), to: peer)
             case .accepted(let record):
@@ -172,17 +174,17 @@ extension SimulatedCluster {
         case .finish(let record):
             peer.handshakes[stream.number] = nil
             peer.accepted += 1
-            stream.ends[1].connection = GossipMachine.inbound(peer.accepted)
+            stream.endpoints[1].connection = GossipMachine.inbound(peer.accepted)
             establish(stream, 1, record, at: peer)
         case .frame(let frame): take(frame, stream, end, at: peer)
         case .end(let goodbye):
-            let connection = stream.ends[end].connection
-            stream.ends[end].stage = .closed
+            let connection = stream.endpoints[end].connection
+            stream.endpoints[end].stage = .closed
             peer.handshakes[stream.number] = nil
             if end == 0, peer.dials.removeValue(forKey: connection) != nil {
                 input(.connection(connection, .refused), to: peer)
             } else if peer.connections[connection]?.stream === stream {
-                peer.removeConnection(connection, of: peers[stream.ends[1 - end].process].id)
+                peer.removeConnection(connection, of: peers[stream.endpoints[1 - end].process].id)
                 mix(.evidence, goodbye.map { UInt64($0.rawValue) + 32 } ?? 48, connection, peer)
                 input(.connection(connection, .closedByPeer(goodbye)), to: peer)
             }
@@ -199,19 +201,19 @@ extension SimulatedCluster {
     }
 
     private func establish(_ stream: SimulatedStream, _ end: Int, _ record: MemberRecord, at peer: SimulatedPeer) {
-        let connection = stream.ends[end].connection
-        stream.ends[end].stage = .established
+        let connection = stream.endpoints[end].connection
+        stream.endpoints[end].stage = .established
         peer.connections[connection] = (stream, end)
         peer.byPeer[record.id, default: []].append(connection)
         mix(.evidence, 0, connection, peer)
-        onEstablished?(peer.number, stream.ends[1 - end].process, end == 1)
+        onEstablished?(peer.number, stream.endpoints[1 - end].process, end == 1)
         input(.connection(connection, .established(record)), to: peer)
     }
 
     private func take(_ frame: [UInt8], _ stream: SimulatedStream, _ end: Int, at peer: SimulatedPeer) {
-        let sender = peers[stream.ends[1 - end].process].id, connection = stream.ends[end].connection
+        let sender = peers[stream.endpoints[1 - end].process].id, connection = stream.endpoints[end].connection
         let messages = frame.withUnsafeBytes { decoded(UnsafeRawBufferPointer(rebasing: $0.dropFirst(4)), for: peer) }
-        if messages.isEmpty { recordViolation("a frame of peer \(stream.ends[1 - end].process) was refused") }
+        if messages.isEmpty { recordViolation("a frame of peer \(stream.endpoints[1 - end].process) was refused") }
         for message in messages where peer.isUp { input(.message(message, from: sender, on: connection), to: peer) }
     }
 

@@ -17,9 +17,9 @@ package final class SimulatedCluster {
     var cloned: Set<PeerID> = []
     var seats: [PeerAddress: Int] = [:]  // Never iterated, to keep runs deterministic.
     var random: SeededRandom
-    /// The discovery state of each seat. ``staleAnswers`` is also indexed by seat.
+    /// The discovery state of each seat. ``staleSeeds`` is also indexed by seat.
     var discovery: [DiscoveryState] = []
-    var staleAnswers: [[PeerAddress]] = []
+    var staleSeeds: [[PeerAddress]] = []
     /// Called for each membership event with the number of the process that observed it.
     package var onEvent: ((Int, MembershipEvent) -> Void)?
     /// Called for each trace record with the number of the process that emitted it.
@@ -65,7 +65,7 @@ package final class SimulatedCluster {
             seats[Self.address(network.hosts.count)] = network.hosts.count
             network.hosts.append(SimulatedNetwork.Host())
             discovery.append(.right)
-            staleAnswers.append([])
+            staleSeeds.append([])
             disturbedUntil.append(0)
         }
     }
@@ -108,7 +108,7 @@ package final class SimulatedCluster {
         network.schedule(.action(actions.count - 1), at: time + nanoseconds)
     }
 
-    func act(_ number: Int) { actions[number](self) }
+    func runAction(_ number: Int) { actions[number](self) }
 
     // MARK: Processes
 

@@ -48,7 +48,7 @@ package struct SimulatedEverywhere {
         var stamp: Stamp, digest: UInt64
         /// The ID of an incoming call that the sender put on hold to make this call. The sender answers it when this call completes.
         var answers: UInt64?
-        var isSecond = false
+        var isRetry = false
     }
     private struct Reload {
         var peer: Int, number: UInt64, version: Int
@@ -62,7 +62,7 @@ package struct SimulatedEverywhere {
     }
 
     private var random: SeededRandom
-    private let seed: UInt64, mistake: Mutant?
+    private let seed: UInt64, mutant: Mutant?
     private var queue = EventQueue<Event>()
     private var now: Int64 = 0
     private var peers: [Peer] = []
@@ -86,8 +86,8 @@ package struct SimulatedEverywhere {
     /// The number of kills at which only some of the other instances had received the new value.
     package private(set) var partialReloads = 0
 
-    package init(seed: UInt64, mistake: Mutant? = nil) {
-        (self.seed, self.mistake, random) = (seed, mistake, SeededRandom(seed: seed))
+    package init(seed: UInt64, mutant mistake: Mutant? = nil) {
+        (self.seed, self.mutant, random) = (seed, mutant, SeededRandom(seed: seed))
         quality = LinkQuality(lossPercent: seed % 3 == 0 ? 2 : 0)
     }
 
@@ -182,7 +182,7 @@ package struct SimulatedEverywhere {
         peers[to].table.merge(accepted) { max($0, $1) }
     }
 
-    private mutating func follow(_ index: Int) {
+    private mutating func updateMembers(_ index: Int) {
         let peer = peers[index]
         let members =
             peer.members
@@ -288,7 +288,7 @@ package struct SimulatedEverywhere {
 
     private mutating func step(_ index: Int) {
         guard peers[index].isAlive, !peers[index].isOld else { return }
-        follow(index)
+        updateMembers(index)
         for effect in peers[index].machine.step(now: instant(index)) {
             switch effect {
             case .compare(let other): self.index(of: other).map { call(index, $0) }
@@ -323,17 +323,17 @@ package struct SimulatedEverywhere {
     private mutating func handleRequest(_ id: UInt64) {
         guard let call = calls[id], peers[call.to].isAlive else { return }
         guard !peers[call.to].isOld else { return send(.reply(id, .unaware), call.to, call.from) }
-        follow(call.to)
+        updateMembers(call.to)
         let stamp = peers[call.to].machine.latestStamp, value = Reply.value(stamp, peers[call.to].sharedValue)
         switch peers[call.to].machine.handleComparison(by: peers[call.from].id, call.stamp, digest: call.digest) {
         case .newer: send(.reply(id, value), call.to, call.from)
-        case .behind where call.isSecond: send(.reply(id, .none), call.to, call.from)
+        case .behind where call.isRetry: send(.reply(id, .none), call.to, call.from)
         case .behind:
-            calls[id]?.isSecond = true
+            calls[id]?.isRetry = true
             self.call(call.to, call.from, answers: id)
-        case .same(let agrees): send(.reply(id, .same(agrees: agrees || mistake == .confirmsToAll)), call.to, call.from)
+        case .same(let agrees): send(.reply(id, .same(agrees: agrees || mutant == .confirmsToAll)), call.to, call.from)
         case .unknownMember:
-            send(.reply(id, mistake == .answersNonMembers && stamp > call.stamp ? value : .unknownMember), call.to, call.from)
+            send(.reply(id, mutant == .answersNonMembers && stamp > call.stamp ? value : .unknownMember), call.to, call.from)
         }
     }
 
@@ -342,9 +342,9 @@ package struct SimulatedEverywhere {
         let answer: EverywhereMachine.Response
         switch reply {
         case .value(let stamp, let value):
-            take(call.from, stamp, value)
+            accept(call.from, stamp, value)
             answer = .noNewerValue
-        case .same(let agrees): answer = agrees ? .has(call.stamp) : .disagrees
+        case .same(let agrees): answer = agrees ? .has(call.stamp) : .membersDiffer
         case .unknownMember: answer = .unknownMember
         case .unaware: answer = .notRegistered
         case .none: answer = .none
@@ -354,16 +354,16 @@ package struct SimulatedEverywhere {
         step(call.from)
     }
 
-    private mutating func take(_ index: Int, _ stamp: Stamp, _ value: Value) {
+    private mutating func accept(_ index: Int, _ stamp: Stamp, _ value: Value) {
         let before = peers[index].machine.visibleStamp
-        guard peers[index].machine.take(stamp, isComplete: value.schema == peers[index].schema) else { return }
+        guard peers[index].machine.accept(stamp, isComplete: value.schema == peers[index].schema) else { return }
         peers[index].sharedValue = value
         guard peers[index].machine.visibleStamp == stamp else { return }
         if value.schema != peers[index].schema { fail("readers see a value with a different schema") }
-        show(index, stamp, value.version, after: before)
+        recordVisible(index, stamp, value.version, after: before)
     }
 
-    private mutating func show(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
+    private mutating func recordVisible(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
         // A value may only be replaced by an older version if the two loads started within the clock skew of each other.
         if version < peers[index].version, loadStartTimes[before]! - loadStartTimes[stamp]! > 400 * Self.millisecond {
             fail("an instance reverted to an older value")
@@ -386,11 +386,11 @@ package struct SimulatedEverywhere {
             let before = peers[index].machine.visibleStamp
             switch (peers[index].machine.loaded(number, under: version == nil ? nil : stamp, now: instant(index)), version) {
             case (.obsolete, _): return
-            case (.shared, let version?): take(index, stamp, Value(version: version, schema: peers[index].schema))
-            case (.local, let version?): show(index, stamp, version, after: before)
+            case (.shared, let version?): accept(index, stamp, Value(version: version, schema: peers[index].schema))
+            case (.local, let version?): recordVisible(index, stamp, version, after: before)
             default:
                 guard peers[index].machine.fallBackToIncomplete() else { break }
-                show(index, peers[index].machine.latestStamp, peers[index].sharedValue.version, after: before)
+                recordVisible(index, peers[index].machine.latestStamp, peers[index].sharedValue.version, after: before)
             }
             lastLoad = (index, number)
             step(index)

@@ -24,7 +24,7 @@ final class SimulatedNetwork {
     enum Timer {
         case wake(process: Int, at: Int64)
         case dialLimit(SimulatedStream)
-        case refusedHere(SimulatedStream)
+        case refusedLocally(SimulatedStream)
         case resume(process: Int, generation: Int)
         case slow(process: Int)
         case discovered(process: Int)
@@ -139,7 +139,7 @@ final class SimulatedNetwork {
     /// Sends a frame as a datagram, which may be lost, reordered or duplicated.
     func sendMessage(_ frame: [UInt8], _ stream: SimulatedStream, to end: Int) {
         wireBytes += Int64(frame.count + Self.messageOverhead)
-        let from = stream.ends[1 - end].host, to = stream.ends[end].host
+        let from = stream.endpoints[1 - end].host, to = stream.endpoints[end].host
         for copy in 0..<2 {
             if copy == 1, !random.happens(perMillion: quality.duplicatesPerMillion) { break }
             packets += 1

@@ -41,7 +41,7 @@ final class SimulatedPeer {
     var version: UInt64 = 0
     /// The member table as of the last invariant check.
     var known: [KnownMember] = []
-    var inputsNow = 0
+    var inputsAtSameTime = 0
     var lastInputAt: Int64 = -1
 
     init(number: Int, seat: Int, record: MemberRecord, machine: GossipMachine, isForeign: Bool) {

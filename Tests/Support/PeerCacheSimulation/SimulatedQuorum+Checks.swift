@@ -9,8 +9,8 @@ extension SimulatedQuorum {
         statistics.nonVotingRuns += 1
         // Smaller voter lists tolerate fewer crashes.
         let toleratedCrashes = tables.map { table in
-            let n = min(scenario.scheme.copies, table.members.count)
-            return n - scenario.scheme.sealQuorum(of: n)
+            let n = min(scenario.quorumSizes.copies, table.members.count)
+            return n - scenario.quorumSizes.sealQuorum(of: n)
         }
         // A peer that has never voted cannot report on earlier voter lists, so a slot may legitimately stay unavailable.
         let allHaveVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }

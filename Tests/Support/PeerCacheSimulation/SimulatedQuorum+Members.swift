@@ -58,9 +58,9 @@ extension SimulatedQuorum {
         } else if scenario.splits, choice == 3 {
             for index in alive { side[index] = 0 }
             publish(alive, spread: 20)
-        } else if scenario.splits, choice < 6, alive.count > scenario.scheme.copies {
+        } else if scenario.splits, choice < 6, alive.count > scenario.quorumSizes.copies {
             // A subset of the peers declares the rest dead. The excluded peers remain reachable and do not learn of the declaration.
-            let subset = alive.shuffled(using: &random).prefix(Int.random(in: scenario.scheme.copies...alive.count, using: &random))
+            let subset = alive.shuffled(using: &random).prefix(Int.random(in: scenario.quorumSizes.copies...alive.count, using: &random))
             publish(Array(subset), spread: 20)
         } else if scenario.splits {
             // Declare a peer dead and let it rejoin.

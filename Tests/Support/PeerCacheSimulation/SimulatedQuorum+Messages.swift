@@ -22,14 +22,14 @@ extension SimulatedQuorum {
     mutating func handleLostMessage(_ from: Int, _ to: Int, _ message: Message) {
         let (requester, id): (Int, VoterMachine.CallID)
         switch message {
-        case .sealed(let call, _), .page(let call, _, _): (requester, id) = (to, call)
+        case .sealed(let call, _), .transferBatch(let call, _, _): (requester, id) = (to, call)
         case .seal(let call, _), .pull(let call, _): (requester, id) = (from, call)
         default: return
         }
-        if isScripted { noAnswer(requester, id) } else { schedule(.noAnswer(requester, id), at: now + 20_000_000) }
+        if isScripted { noResponse(requester, id) } else { schedule(.noResponse(requester, id), at: now + 20_000_000) }
     }
 
-    mutating func noAnswer(_ index: Int, _ id: VoterMachine.CallID) { if peers[index].isAlive { step(index, .answered(id, .none)) } }
+    mutating func noResponse(_ index: Int, _ id: VoterMachine.CallID) { if peers[index].isAlive { step(index, .answered(id, .none)) } }
 
     mutating func deliver(_ message: Message, from: Int, to: Int) {
         guard peers[to].isAlive else { return handleLostMessage(from, to, message) }
@@ -37,15 +37,15 @@ extension SimulatedQuorum {
         switch message {
         case .seal(let id, let bytes): send(to, from, .sealed(id, answer(to, bytes, from: from)))
         case .sealed(let id, let bytes): sealed(to, id, bytes)
-        case .pull(let id, let pull): send(to, from, .page(id, pull, page(to, pull)))
-        case .page(let id, let pull, let bytes): handleTransferBatch(to, from: from, id, pull, bytes)
+        case .pull(let id, let pull): send(to, from, .transferBatch(id, pull, page(to, pull)))
+        case .transferBatch(let id, let pull, let bytes): handleTransferBatch(to, from: from, id, pull, bytes)
         case .query(let attempt, let wantsValue): handleQuery(to, attempt, wantsValue: wantsValue)
         case .queryResponse(let attempt, let answer, let value): handleQueryResponse(attempt, answer, value: value)
         case .apply(let attempt, let stamp, let content): apply(to, attempt, stamp, content)
         case .applied(let attempt, let stamp, let result): applied(attempt, stamp, result)
         case .compare(let pull): send(to, from, .compared(pull, page(to, pull)))
-        case .compared(let pull, let bytes): compared(to, with: from, pull, page: bytes)
-        case .ship(let key, let stamp, let content): shipped(to, key: key, stamp, content)
+        case .compared(let pull, let bytes): handleComparison(to, with: from, pull, batch: bytes)
+        case .repairEntry(let key, let stamp, let content): shipped(to, key: key, stamp, content)
         }
     }
 

@@ -6,8 +6,8 @@ internal import PeerCacheStore
 /// state.
 extension SimulatedQuorum {
     /// The quorum scheme that the voter machines are configured with.
-    var machineScheme: QuorumScheme {
-        var scheme = scenario.scheme
+    var voterQuorumSizes: QuorumSizes {
+        var scheme = scenario.quorumSizes
         guard scenario.mutant == .sealQuorumIsMajority else { return scheme }
         // Only raise the read and write quorums, because lowering them would inject a different bug.
         let majority = scheme.copies / 2 + 1
@@ -27,12 +27,12 @@ extension SimulatedQuorum {
     /// Whether enough of the slot's current voters have this peer's placement. If so, this peer also merges their entries.
     private mutating func isPlacementAgreed(_ index: Int, _ slot: Slot) -> Bool {
         let placement = peers[index].machine.placement
-        let others = placement.peers(of: slot, copies: scenario.scheme.copies).compactMap { id in
+        let others = placement.peers(of: slot, copies: scenario.quorumSizes.copies).compactMap { id in
             peers.firstIndex { $0.id == id && $0.isAlive && $0.machine.placement.digest == placement.digest }
         }
-        guard others.count >= scenario.scheme.votersMin else { return false }
-        if peers[index].mergedUnder == placement.digest { return true }
-        peers[index].mergedUnder = placement.digest
+        guard others.count >= scenario.quorumSizes.votersMin else { return false }
+        if peers[index].mergedPlacement == placement.digest { return true }
+        peers[index].mergedPlacement = placement.digest
         let pull = PullRequest(slots: [slot], bucket: 0), context = context(index)
         for page in others.filter({ $0 != index }).compactMap({ page($0, pull) }) {
             _ = page.withUnsafeBytes { try? peers[index].store.merge($0, request: pull, isPossiblyStale: true, context) }
@@ -64,12 +64,12 @@ extension SimulatedQuorum {
         guard scenario.mutant == .nonVotersSpeak, let slot = keys.first?.id.slot else { return }
         let machine = peers[index].machine
         guard machine.assignedSlots.contains(slot), !machine.voting.contains(slot) else { return }
-        let voters = machine.placement.peers(of: slot, copies: scenario.scheme.copies).sorted()
+        let voters = machine.placement.peers(of: slot, copies: scenario.quorumSizes.copies).sorted()
         let known = machine.lists[slot.index]
         var list = known[voters] ?? VoterList(voters: voters)
         list.adoptedAt = reading(index)
-        list.closers = []
-        list.voted = (list.voted + [machine.placement.digest]).suffix(VoterList.placementsMax)
+        list.closingPlacements = []
+        list.votedPlacements = (list.votedPlacements + [machine.placement.digest]).suffix(VoterList.placementsMax)
         list.votedAt = (list.votedAt + [0]).suffix(VoterList.placementsMax)
         peers[index].machine.lists[slot.index] = OpenLists(known.lists.filter { $0.voters != voters } + [list])
     }

@@ -90,7 +90,7 @@ extension SimulatedQuorum {
         guard operations[id].ended == nil, !operations[id].isDiscarded, peers[operations[id].caller].isAlive else { return }
         let (caller, key) = (operations[id].caller, operations[id].key)
         let placement = peers[caller].machine.placement
-        let list = placement.peers(of: keys[key].id.slot, copies: scenario.scheme.copies)
+        let list = placement.peers(of: keys[key].id.slot, copies: scenario.quorumSizes.copies)
         operations[id].attempt += 1
         operations[id].placement = placement.digest
         operations[id].voters = list.compactMap { id in peers.firstIndex { $0.id == id } }
@@ -98,13 +98,13 @@ extension SimulatedQuorum {
         var existingStamp = operations[id].stamp
         if scenario.mutant == .restampOnRefusal { existingStamp = nil }
         switch operations[id].work {
-        case .read, .load: operations[id].progress = .reading(QuorumRead(scenario.scheme, voters: list.count))
+        case .read, .load: operations[id].progress = .reading(QuorumRead(scenario.quorumSizes, voters: list.count))
         case .write:
             if scenario.mutant == .onePhaseStamp, existingStamp == nil {
-                existingStamp = mint(caller, above: latestKnownStamp(caller, key))
+                existingStamp = makeStamp(caller, above: latestKnownStamp(caller, key))
             }
             operations[id].stamp = existingStamp
-            operations[id].progress = .writing(QuorumWrite(scenario.scheme, voters: list.count, stamp: existingStamp))
+            operations[id].progress = .writing(QuorumWrite(scenario.quorumSizes, voters: list.count, stamp: existingStamp))
         }
         schedule(.timeOut(id, attempt: operations[id].attempt, isLast: false), at: now + 8_000_000)
         advance(id)
@@ -224,7 +224,7 @@ extension SimulatedQuorum {
                 operations[id].isDiscarded = true
                 return false
             }
-            let lease = mint(operations[id].caller, above: highest)
+            let lease = makeStamp(operations[id].caller, above: highest)
             begin(lease: lease, id)
         case .noQuorum:
             schedule(.retry(id, attempt: operations[id].attempt), at: now + 8_000_000)
@@ -234,7 +234,7 @@ extension SimulatedQuorum {
     }
 
     private mutating func begin(lease: Stamp, _ id: OperationID) {
-        var scheme = scenario.scheme
+        var scheme = scenario.quorumSizes
         scheme.readFrom = scheme.leaseQuorum
         operations[id].attempt += 1
         operations[id].progress = .leasing(QuorumWrite(scheme, voters: operations[id].voters.count, stamp: nil), lease: lease)
@@ -246,9 +246,9 @@ extension SimulatedQuorum {
     private mutating func performLeaseStep(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
         case .query(let voters): query(id, voters)
-        case .mint(let highest):
+        case .makeStamp(let highest):
             if highest >= lease {
-                begin(lease: mint(operations[id].caller, above: highest), id)
+                begin(lease: makeStamp(operations[id].caller, above: highest), id)
                 return true
             }
             // The loader reads the row at some moment while it runs.
@@ -278,11 +278,11 @@ extension SimulatedQuorum {
             statistics.voidLeases += 1
             return operations[id].isDiscarded = true
         }
-        if scenario.mutant == .leaseAtEnd { lease = mint(caller, above: latestKnownStamp(caller, operations[id].key)) }
+        if scenario.mutant == .leaseAtEnd { lease = makeStamp(caller, above: latestKnownStamp(caller, operations[id].key)) }
         operations[id].attempt += 1
         operations[id].content.value = value
         operations[id].stamp = lease
-        operations[id].progress = .writing(QuorumWrite(scenario.scheme, voters: operations[id].voters.count, stamp: lease))
+        operations[id].progress = .writing(QuorumWrite(scenario.quorumSizes, voters: operations[id].voters.count, stamp: lease))
         statistics.fills += 1
         advance(id)
     }
@@ -290,10 +290,10 @@ extension SimulatedQuorum {
     private mutating func performWriteStep(_ id: OperationID, _ step: QuorumWrite.Step) -> Bool {
         switch step {
         case .query(let voters): query(id, voters)
-        case .mint(let highest):
-            let stamp = mint(operations[id].caller, above: highest)
+        case .makeStamp(let highest):
+            let stamp = makeStamp(operations[id].caller, above: highest)
             guard case .writing(var write) = operations[id].progress else { return false }
-            write.minted(stamp)
+            write.setStamp(stamp)
             operations[id].stamp = stamp
             operations[id].progress = .writing(write)
         case .write(let stamp): write(id, stamp, operations[id].content, to: Array(operations[id].voters.indices))

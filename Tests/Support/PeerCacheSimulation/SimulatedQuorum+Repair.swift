@@ -18,14 +18,14 @@ extension SimulatedQuorum {
         send(one, other, .compare(pull))
     }
 
-    mutating func compared(_ index: Int, with other: Int, _ pull: PullRequest, page: [UInt8]?) {
-        guard let page, let slot = pull.slots.first else { return }
+    mutating func handleComparison(_ index: Int, with other: Int, _ pull: PullRequest, batch page: [UInt8]?) {
+        guard let batch, let slot = pull.slots.first else { return }
         let (store, context) = (peers[index].store, context(index))
         let bucket = BucketIndex.all(of: slot).first { $0.index % BucketIndex.perSlot == pull.bucket }
         var shipped: [(key: Int, stamp: Stamp)] = []
-        let result = page.withUnsafeBytes { page in
+        let result = batch.withUnsafeBytes { batch in
             bucket.flatMap { bucket in
-                try? store.repair(bucket, with: page, context) { id, _, info, _ in
+                try? store.repair(bucket, with: batch, context) { id, _, info, _ in
                     if let key = keys.firstIndex(where: { $0.id.hash >> 32 == id.hash >> 32 }) { shipped.append((key, info.stamp)) }
                 }
             }
@@ -33,11 +33,11 @@ extension SimulatedQuorum {
         guard result != nil else { return problem = "a transfer batch could not be decoded" }
         statistics.repairs += 1
         for key in keys.indices { check(index, key) }
-        for (key, stamp) in shipped { if let content = contents[stamp] { send(index, other, .ship(key: key, stamp, content)) } }
+        for (key, stamp) in shipped { if let content = contents[stamp] { send(index, other, .repairEntry(key: key, stamp, content)) } }
     }
 
     mutating func shipped(_ index: Int, key: Int, _ stamp: Stamp, _ content: Content) {
-        statistics.shipped += 1
+        statistics.repairedEntries += 1
         _ = store(index, key: key, stamp, content, isRefused: false)
         check(index, key)
     }

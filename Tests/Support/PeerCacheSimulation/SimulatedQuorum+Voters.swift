@@ -18,7 +18,7 @@ extension SimulatedQuorum {
             case .reset(let slot):
                 peers[index].store.release(slot)
                 peers[index].store.adopt(slot)
-                let stamp = mint(index, above: .zero)
+                let stamp = makeStamp(index, above: .zero)
                 for bucket in BucketIndex.all(of: slot) { peers[index].store.raiseWatermark(of: bucket, to: stamp) }
             case .votes(let slots):
                 statistics.votes += slots.count
@@ -28,7 +28,7 @@ extension SimulatedQuorum {
             case .call(let id, let request, let other):
                 guard let to = peers.firstIndex(where: { $0.id == other }) else { continue }
                 switch request {
-                case .seal(let seal): send(index, to, .seal(id, PayloadEncoder.seal(seal, scenario.scheme) + number(seal.placement)))
+                case .seal(let seal): send(index, to, .seal(id, PayloadEncoder.seal(seal, scenario.quorumSizes) + number(seal.placement)))
                 case .pull(let pull): send(index, to, .pull(id, pull))
                 }
             case .synchronize(let other): if let to = peers.firstIndex(where: { $0.id == other }) { synchronize(index, to) }
@@ -153,7 +153,7 @@ extension SimulatedQuorum {
         return keys[key].bytes.withUnsafeBytes { bytes in
             guard let value = content.value else {
                 let keep = isRefused ? now : Tick(now.value &+ 9_375)
-                return store.applyTombstone(id, bytes.bytes, stamp: stamp, keep: keep, now: now)
+                return store.applyTombstone(id, bytes.bytes, stamp: stamp, keepUntil: keep, now: now)
             }
             let ttl = isRefused ? .zero : content.ttlMilliseconds.map { Duration.milliseconds($0) }
             return withUnsafeBytes(of: Int64(value)) {

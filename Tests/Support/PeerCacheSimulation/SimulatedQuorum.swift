@@ -22,7 +22,7 @@ package struct SimulatedQuorum {
         /// Whether the next write fails for lack of room.
         var rejectsNextWrite = false
         /// The placement under which the `placementCheckOnly` mutant last merged the other voters' entries.
-        var mergedUnder: UInt64?
+        var mergedPlacement: UInt64?
         /// The only peer from which the `syncFromOne` mutant accepts transfer batches.
         var source: Int?
         /// For each key, the highest stamp that the peer has known while holding the slot. The checks verify that it never decreases.
@@ -39,7 +39,7 @@ package struct SimulatedQuorum {
         case tick(Int)
         case learn(Int, version: Int)
         case deliver(from: Int, to: Int, Message)
-        case noAnswer(Int, VoterMachine.CallID)
+        case noResponse(Int, VoterMachine.CallID)
         case begin(OperationID)
         case timeOut(OperationID, attempt: Int, isLast: Bool)
         case retry(OperationID, attempt: Int)
@@ -53,13 +53,13 @@ package struct SimulatedQuorum {
         case seal(VoterMachine.CallID, [UInt8])
         case sealed(VoterMachine.CallID, [UInt8]?)
         case pull(VoterMachine.CallID, PullRequest)
-        case page(VoterMachine.CallID, PullRequest, [UInt8]?)
+        case transferBatch(VoterMachine.CallID, PullRequest, [UInt8]?)
         case query(Attempt, wantsValue: Bool)
         case queryResponse(Attempt, QuorumRead.Response?, value: Int?)
         case apply(Attempt, Stamp, Content)
         case applied(Attempt, Stamp, WriteResult?)
         case compare(PullRequest), compared(PullRequest, [UInt8]?)
-        case ship(key: Int, Stamp, Content)
+        case repairEntry(key: Int, Stamp, Content)
     }
 
     typealias OperationID = Int
@@ -192,7 +192,7 @@ package struct SimulatedQuorum {
         case .deliver(let from, let to, let message):
             mix(UInt64(from << 8 | to))
             deliver(message, from: from, to: to)
-        case .noAnswer(let index, let id): noAnswer(index, id)
+        case .noResponse(let index, let id): noResponse(index, id)
         case .begin(let id): begin(id)
         case .timeOut(let id, let attempt, let isLast): timedOut(id, attempt, isLast: isLast)
         case .retry(let id, let attempt): if operations[id].attempt == attempt { startAttempt(id) }
@@ -221,7 +221,7 @@ package struct SimulatedQuorum {
         let cache = try store.register("c")
         peers.append(
             Peer(
-                id: id, machine: VoterMachine(configuration, scheme: machineScheme, me: id), store: store, cache: cache,
+                id: id, machine: VoterMachine(configuration, quorumSizes: voterQuorumSizes, me: id), store: store, cache: cache,
                 offset: scenario.skew == 0 ? 0 : UInt64.random(in: 0..<UInt64(scenario.skew), using: &random),
                 latestKnownStamps: Array(repeating: nil, count: keys.count)))
         side.append(0)
@@ -237,8 +237,8 @@ package struct SimulatedQuorum {
 
     func tick(_ index: Int) -> Tick { Tick(milliseconds: HybridLogicalClock.milliseconds(of: reading(index))) }
 
-    mutating func mint(_ index: Int, above stamp: Stamp) -> Stamp {
+    mutating func makeStamp(_ index: Int, above stamp: Stamp) -> Stamp {
         Stamp(
-            clock: peers[index].clock.mint(above: stamp.clock, wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
+            clock: peers[index].clock.nextReading(above: stamp.clock, wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
     }
 }

@@ -53,12 +53,12 @@ extension SimulatedReplicas {
                 send(caller, index, .write(id, key: operation.key, row: operation.row, seen: nil))
             }
         // Replicas may return stale values on behalf of an unresponsive owner, so the simulator does not read from them.
-        case .readReplicas: resumeCaller(id, after: .missedAtReplicas(isReached: true))
+        case .readReplicas: resumeCaller(id, after: .missedAtReplicas(wasOwnerConnected: true))
         case .wait(_, let nanoseconds): queue.push(.pollCaller(id), at: now + min(nanoseconds, Self.pollInterval))
         case .load where operation.use == .read: end(id)
         case .load:
             let row = rows[operation.key]
-            send(caller, caller, .got(id, row: row.exists ? row.version : nil, isHit: false))
+            send(caller, caller, .getResponse(id, row: row.exists ? row.version : nil, isHit: false))
         case .fail:
             if !operation.callerState.isAmbiguous, !scenario.mayTimeOut {
                 problem = "operation \(id) found no owner, at \(now / 1_000_000) ms"

@@ -9,7 +9,7 @@ extension SimulatedReplicas {
     mutating func checkReplicas() {
         guard scenario.requiresDurability, let table, problem == nil else { return }
         statistics.checks += 1
-        for key in durableStamps.indices where durableStamps[key] > .zero && now - confirmedAt[key] > Self.replicationDelayMax {
+        for key in durableStamps.indices where durableStamps[key] > .zero && now - acknowledgedAt[key] > Self.replicationDelayMax {
             for replica in replicas(of: key, by: table.placement).compactMap({ id in peers.firstIndex { $0.id == id } }) {
                 let stamp = storedEntry(replica, key)?.stamp ?? .zero
                 if stamp >= durableStamps[key] { continue }
@@ -39,10 +39,11 @@ extension SimulatedReplicas {
             if !wasReplicated || !isStored { durableStamps[key] = .zero }
             replicatedStamps[key] = .zero
         }
-        for key in newest.indices where latestKnownStamp(victim, key) >= newest[key] && !isKnown(key, newest[key]) {
-            trace?("\(now / 1_000_000) key \(key): \(newest[key].clock) is lost")
-            newest[key] = peers.indices.filter { peers[$0].isAlive }.map { latestKnownStamp($0, key) }.max() ?? .zero
-            confirmed[key] = 0
+        for key in acknowledgedStamps.indices
+        where latestKnownStamp(victim, key) >= acknowledgedStamps[key] && !isKnown(key, acknowledgedStamps[key]) {
+            trace?("\(now / 1_000_000) key \(key): \(acknowledgedStamps[key].clock) is lost")
+            acknowledgedStamps[key] = peers.indices.filter { peers[$0].isAlive }.map { latestKnownStamp($0, key) }.max() ?? .zero
+            acknowledgedVersions[key] = 0
         }
     }
 
@@ -85,18 +86,22 @@ extension SimulatedReplicas {
             // With `ackedBy: 1`, an owner that is cut off loses its last writes. The caller's journal must still remove the older values.
             for (replica, stamp) in zip(replicaIndices, stamps) where scenario.sessions == 0 {
                 // The journal replaces a lost write with a tombstone whose stamp is just below the write's, so accept that stamp too.
-                guard let stamp, stamp < (scenario.splits || scenario.pauses ? newest[key].predecessor : newest[key]) else { continue }
+                guard let stamp,
+                    stamp < (scenario.splits || scenario.pauses ? acknowledgedStamps[key].predecessor : acknowledgedStamps[key])
+                else { continue }
                 // A value may expire or be removed by tag before a repair delivers it to a replica, and likewise before a merge. That
                 // replica keeps an older tombstone, which is harmless because all replicas then return a miss.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
                 if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
-                problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(newest[key]) was acknowledged"
+                problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(acknowledgedStamps[key]) was acknowledged"
             }
             // Skip the version check after partitions. The clocks of the two sides differ, so an older version may have the higher stamp.
-            guard !scenario.splits, let owner = replicaIndices.first, let row = storedEntry(owner, key)?.row, row < confirmed[key] else {
+            guard !scenario.splits, let owner = replicaIndices.first, let row = storedEntry(owner, key)?.row,
+                row < acknowledgedVersions[key]
+            else {
                 continue
             }
-            problem = "key \(key): version \(row) is stored at the end, but \(confirmed[key]) was written"
+            problem = "key \(key): version \(row) is stored at the end, but \(acknowledgedVersions[key]) was written"
         }
     }
 }

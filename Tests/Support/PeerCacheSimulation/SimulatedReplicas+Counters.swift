@@ -17,7 +17,7 @@ extension SimulatedReplicas {
     }
 
     /// Whether every acknowledged increment must survive. With `ackedBy: 1`, crashes and partitions may lose increments.
-    private var countsAll: Bool { scenario.sessions > 0 || scenario.requiresDurability && !scenario.allowsStaleReads }
+    private var requiresAllIncrements: Bool { scenario.sessions > 0 || scenario.requiresDurability && !scenario.allowsStaleReads }
 
     // MARK: Callers
 
@@ -55,7 +55,7 @@ extension SimulatedReplicas {
 
     mutating func handleVersionedValue(_ id: OperationID, _ row: Int?, _ seen: Stamp, by owner: Int, isIsolated: Bool) {
         guard let operation = operations[id] else { return }
-        if row ?? 0 < operation.minimumVersion, countsAll, !isIsolated, counts[operation.key - scenario.keys].logout == nil {
+        if row ?? 0 < operation.minimumVersion, requiresAllIncrements, !isIsolated, counts[operation.key - scenario.keys].logout == nil {
             problem =
                 "counter \(operation.key) is \(row ?? 0) at peer \(owner), after \(operation.minimumVersion) increments, at \(now / 1_000_000) ms"
         }
@@ -67,7 +67,7 @@ extension SimulatedReplicas {
         send(operation.caller, owner, .write(id, key: operation.key, row: (row ?? 0) + 1, seen: seen))
     }
 
-    mutating func counted(_ operation: Operation, isIsolated: Bool) {
+    mutating func recordAcknowledged(_ operation: Operation, isIsolated: Bool) {
         let number = operation.key - scenario.keys
         counts[number].changedAt = now
         if isIsolated { statistics.isolatedWrites += 1 }
@@ -76,7 +76,7 @@ extension SimulatedReplicas {
         } else if !isIsolated {
             // Count only increments in the main cluster. An isolated peer does not have the counter, so it increments from zero.
             counts[number].acknowledgedCount += 1
-            statistics.counted += 1
+            statistics.increments += 1
         }
     }
 
@@ -84,13 +84,13 @@ extension SimulatedReplicas {
 
     mutating func handleVersionedRead(_ index: Int, _ caller: Int, _ id: OperationID, _ key: Int) {
         guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(id)) }
-        send(index, caller, .looked(id, row: read(index, key), latestKnownStamp(index, key), isIsolated: hasFoundedOwnGroup(index)))
+        send(index, caller, .versionedValue(id, row: read(index, key), latestKnownStamp(index, key), isIsolated: hasFoundedOwnGroup(index)))
     }
 
     // MARK: Final checks
 
     mutating func checkCounts() {
-        guard countsAll, problem == nil, let any = table?.placed.first else { return }
+        guard requiresAllIncrements, problem == nil, let any = table?.placed.first else { return }
         for (number, count) in counts.enumerated() where count.logout == nil {
             let key = scenario.keys + number
             guard let owner = replicas(of: key, by: peers[any].placement).first.flatMap(index(of:)) else { continue }

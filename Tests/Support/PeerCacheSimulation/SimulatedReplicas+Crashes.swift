@@ -33,7 +33,7 @@ extension SimulatedReplicas {
     func stallEnd(_ index: Int) -> Int64? { stall.flatMap { $0.peer == index && now < $0.end ? $0.end : nil } }
 
     /// Schedules a crash and stalls another peer, so that the victim's last messages may reach only some replicas.
-    mutating func crashSoon(_ victim: Int, _ table: Table) {
+    mutating func scheduleCrash(_ victim: Int, _ table: Table) {
         let others = table.placed.filter { $0 != victim }
         guard let other = others.randomElement(using: &random) else { return }
         stall = Stall(peer: other, end: now + Int64.random(in: 50_000_000..<900_000_000, using: &random))
@@ -44,7 +44,7 @@ extension SimulatedReplicas {
     // MARK: Acknowledgements
 
     /// - Parameter stamp: Identifies the attempt, because a write that got no response is retried at another owner.
-    mutating func copied(
+    mutating func handleReplicated(
         _ id: OperationID, _ key: Int, _ stamp: Stamp, _ response: WriteConfirmations.Response, by replica: Int, to owner: Int
     ) {
         if response == .missed { peers[owner].machine.markDirty(slot(key), at: peers[replica].id) }
@@ -62,59 +62,59 @@ extension SimulatedReplicas {
 
     // MARK: The journal
 
-    mutating func noteInJournal(_ operation: Operation, _ stamp: Stamp, at owner: Int) {
+    mutating func recordInJournal(_ operation: Operation, _ stamp: Stamp, at owner: Int) {
         guard CallerJournal.isNeeded(ackedBy: ackedBy(of: operation.key), copies: scenario.copies[cache(of: operation.key)]) else { return }
         let entry = CallerJournal.Entry(cache: id(operation.key).cache, key: Array("\(operation.key)".utf8), stamp: stamp)
-        if !peers[operation.caller].safety.journal.record(entry, at: peers[owner].id) { problem = "a journal is full" }
+        if !peers[operation.caller].replication.journal.record(entry, at: peers[owner].id) { problem = "a journal is full" }
     }
 
     /// Runs a peer's replication checks, every 100 ms.
     ///
     /// As an owner, the peer checks that its replicas have received its writes. As a caller, it polls the owners for their replication
     /// progress. If an owner has departed, the peer replays the journal entries for that owner's keys to the new owners.
-    mutating func followWrites(_ index: Int) {
+    mutating func trackReplication(_ index: Int) {
         guard peers[index].isAlive else { return }
-        queue.push(.follow(index), at: now + 100_000_000)
+        queue.push(.trackReplication(index), at: now + 100_000_000)
         guard stallEnd(index) == nil, peers[index].version >= 0 else { return }
-        peers[index].safety.progress.beginRound(clock: mint(index, above: .zero).clock)
-        if peers[index].safety.pendingReplicas == nil, let sent = peers[index].safety.progress.sentInRound {
+        peers[index].replication.progress.beginRound(clock: makeStamp(index, above: .zero).clock)
+        if peers[index].replication.pendingReplicas == nil, let sent = peers[index].replication.progress.sentInRound {
             let replicaIndices = sent.compactMap { sent in peers.firstIndex { $0.id == sent.holder } }
-            peers[index].safety.pendingReplicas = replicaIndices
-            for replica in replicaIndices { send(index, replica, .askProgress(isRound: true)) }
+            peers[index].replication.pendingReplicas = replicaIndices
+            for replica in replicaIndices { send(index, replica, .requestProgress(isRound: true)) }
             endRound(index)
         }
         replayJournal(index, holdsLease: holdsLease(index))
-        for owner in peers[index].safety.journal.owners(after: nil).compactMap(self.index(of:)) {
-            send(index, owner, .askProgress(isRound: false))
+        for owner in peers[index].replication.journal.owners(after: nil).compactMap(self.index(of:)) {
+            send(index, owner, .requestProgress(isRound: false))
         }
     }
 
     private mutating func replayJournal(_ index: Int, holdsLease: Bool) {
         let present = tables[peers[index].version].present.map { peers[$0].id }, generation = peers[index].lease.generation
-        let entries = peers[index].safety.journal.takeEntriesToReplay(
+        let entries = peers[index].replication.journal.takeEntriesToReplay(
             holdsLease: holdsLease, generation: generation, isPresent: present.contains)
         for entry in entries { replay(index, entry, 0) }
     }
 
     /// Tells a peer that the cluster has declared it dead.
-    mutating func returned(_ index: Int) {
+    mutating func handleDeclaredDead(_ index: Int) {
         step(index, .returned)
         if peers[index].version >= 0 { replayJournal(index, holdsLease: false) }
     }
 
     /// - Parameter clock: The other peer's replication progress, or nil if it did not respond.
-    mutating func progressed(_ index: Int, _ other: Int, through clock: UInt64?, isRound: Bool) {
-        guard isRound else { return peers[index].safety.journal.removeReplicated(through: clock ?? 0, by: peers[other].id) }
-        let missed = peers[index].safety.progress.recordCheck(of: peers[other].id, isAnswered: clock != nil, connectionCount: 1)
+    mutating func handleProgress(_ index: Int, _ other: Int, through clock: UInt64?, isRound: Bool) {
+        guard isRound else { return peers[index].replication.journal.removeReplicated(through: clock ?? 0, by: peers[other].id) }
+        let missed = peers[index].replication.progress.recordCheck(of: peers[other].id, isAnswered: clock != nil, connectionCount: 1)
         for slot in missed?.slots ?? [] { peers[index].machine.markDirty(slot, at: peers[other].id) }
-        peers[index].safety.pendingReplicas?.removeAll { $0 == other }
+        peers[index].replication.pendingReplicas?.removeAll { $0 == other }
         endRound(index)
     }
 
     private mutating func endRound(_ index: Int) {
-        guard peers[index].safety.pendingReplicas?.isEmpty == true else { return }
-        peers[index].safety.progress.endRound(hasUnreportedMisses: peers[index].machine.dirtyCount > 0)
-        peers[index].safety.pendingReplicas = nil
+        guard peers[index].replication.pendingReplicas?.isEmpty == true else { return }
+        peers[index].replication.progress.endRound(hasUnreportedMisses: peers[index].machine.dirtyCount > 0)
+        peers[index].replication.pendingReplicas = nil
     }
 
     mutating func replay(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int) {
@@ -135,7 +135,7 @@ extension SimulatedReplicas {
         guard admitRequest(index, key) else { return false }
         var write = OwnerWrite(removingOlderThan: entry.stamp)
         let (result, stamp) = put(index, key, nil, &write)
-        if case .replicate = write.next(after: result, others: 1) { copy(index, key, stamp, nil) }
+        if case .replicate = write.next(after: result, others: 1) { replicate(index, key, stamp, nil) }
         return true
     }
 }

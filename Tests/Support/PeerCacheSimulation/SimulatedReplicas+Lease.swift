@@ -25,7 +25,7 @@ extension SimulatedReplicas {
         update(&peers[index].lease, now)
         guard let change = peers[index].lease.pendingChange else { return }
         trace?("\(now / 1_000_000) the lease of peer \(index) is \(peers[index].lease.status)")
-        if peers[index].lease.status == .lapsed { statistics.lapses += 1 }
+        if peers[index].lease.status == .lapsed { statistics.leaseExpiries += 1 }
         if scenario.mutant != .ignoresLease || peers[index].lease.generation == 1 { for input in change.inputs { step(index, input) } }
         peers[index].lease.acknowledge(change)
     }
@@ -49,7 +49,7 @@ extension SimulatedReplicas {
         return Member(record, status: .dead, cause: peers[other].hasCrashed ? .crashed : .silent)
     }
 
-    mutating func followMembers(_ index: Int, _ table: Table) {
+    mutating func updateLeaseMembers(_ index: Int, _ table: Table) {
         peers[index].known.formUnion(table.present)
         if !table.isIsolated { peers[index].isSearching = false }
         let members = peers[index].known.compactMap { member($0, at: index) }.sorted { $0.record.id < $1.record.id }

@@ -13,9 +13,9 @@ extension SimulatedReplicas {
 
     mutating func load(_ index: Int, _ operation: OperationID, _ key: Int) {
         checkMiss(index, key)
-        let lease = mint(index, above: latestKnownStamp(index, key)), digest = peers[index].placement.digest
+        let lease = makeStamp(index, above: latestKnownStamp(index, key)), digest = peers[index].placement.digest
         if scenario.callersLoad, Bool.random(using: &random), let caller = operations[operation]?.caller {
-            return send(index, caller, .yourTurn(operation, key: key, lease: lease, digest: digest))
+            return send(index, caller, .loadAtCaller(operation, key: key, lease: lease, digest: digest))
         }
         beginLoad(at: index, for: index, operation, key, lease, digest)
     }
@@ -49,10 +49,10 @@ extension SimulatedReplicas {
                 return queue.push(.begin(id), at: now + 5_000_000)
             }
             statistics.expiredHits += 1
-            return send(index, operation.caller, .got(id, row: expired, isHit: true))
+            return send(index, operation.caller, .getResponse(id, row: expired, isHit: true))
         }
         let isCurrent = access(index, key).mayFill(loadedUnder: digest, current: peers[index].placement.digest)
-        if row >= 0, isCurrent, apply(index, key, lease, row) == .stored { copy(index, key, lease, row) }
-        send(index, operation.caller, .got(id, row: row >= 0 ? row : nil, isHit: false))
+        if row >= 0, isCurrent, apply(index, key, lease, row) == .stored { replicate(index, key, lease, row) }
+        send(index, operation.caller, .getResponse(id, row: row >= 0 ? row : nil, isHit: false))
     }
 }

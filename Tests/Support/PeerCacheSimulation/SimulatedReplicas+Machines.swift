@@ -32,7 +32,7 @@ extension SimulatedReplicas {
         let peer = peers[index], copies = scenario.copies
         for notice in peer.recentReads.drain(peer.placement, me: peer.id, copies: { copies[Int($0.value)] }) {
             if let replica = self.index(of: notice.replica), scenario.mutant != .replicasIgnoreReads {
-                send(index, replica, .reads(notice))
+                send(index, replica, .recentReads(notice))
             }
         }
     }
@@ -46,13 +46,13 @@ extension SimulatedReplicas {
         for effect in effects {
             guard case .call(let id, let request, let other) = effect, let to = self.index(of: other) else { continue }
             switch request {
-            case .report(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots), request))
-            case .missed(let slots, _): send(index, to, .question(id, PayloadEncoder.reportRequest(slots, isMissed: true), request))
-            case .pull(let pull, _, _): send(index, to, .question(id, PayloadEncoder.pull(pull), request))
+            case .report(let slots, _): send(index, to, .request(id, PayloadEncoder.reportRequest(slots), request))
+            case .missed(let slots, _): send(index, to, .request(id, PayloadEncoder.reportRequest(slots, isMissed: true), request))
+            case .pull(let pull, _, _): send(index, to, .request(id, PayloadEncoder.pull(pull), request))
             case .compare(let buckets):
                 let summaries = exchange(index).summaries(of: buckets, for: other, isComparable: isComparable(index))
-                send(index, to, .question(id, PayloadEncoder.compare(summaries), request))
-            case .repair(let bucket): send(index, to, .question(id, PayloadEncoder.pull(PullRequest(only: bucket)), request))
+                send(index, to, .request(id, PayloadEncoder.compare(summaries), request))
+            case .repair(let bucket): send(index, to, .request(id, PayloadEncoder.pull(PullRequest(only: bucket)), request))
             }
         }
     }
@@ -82,7 +82,7 @@ extension SimulatedReplicas {
         case .report(_, let digest), .missed(_, let digest):
             guard peers[index].placement.digest == digest, let report = bytes.withUnsafeBytes({ try? PayloadDecoder.reportRequest($0) })
             else {
-                return .disagrees
+                return .placementMismatch
             }
             if report.isMissed { step(index, .missed(report.slots, reportedBy: requesterID)) }
             var effects: [ReplicaMachine.Effect] = []
@@ -95,24 +95,26 @@ extension SimulatedReplicas {
             }
             return .report(exchange(index).encode(answer), tagRemovals: store.tagLog.records(since: 0))
         case .pull(let pull, let since, let digest):
-            guard let part = peers[index].machine.sendablePart(of: pull, to: requesterID, placement: digest) else { return .disagrees }
+            guard let part = peers[index].machine.sendablePart(of: pull, to: requesterID, placement: digest) else {
+                return .placementMismatch
+            }
             return part.slots.isEmpty
-                ? .notHeld : exchange(index).transferBatch(part, withExpired: true, since: since).map { .bytes($0) } ?? .notHeld
+                ? .notStored : exchange(index).transferBatch(part, withExpired: true, since: since).map { .bytes($0) } ?? .notStored
         case .repair(let bucket):
-            return exchange(index).transferBatch(PullRequest(only: bucket), withExpired: false).map { .bytes($0) } ?? .notHeld
+            return exchange(index).transferBatch(PullRequest(only: bucket), withExpired: false).map { .bytes($0) } ?? .notStored
         case .compare:
-            guard let summaries = bytes.withUnsafeBytes({ try? PayloadDecoder.compare($0) }) else { return .notHeld }
+            guard let summaries = bytes.withUnsafeBytes({ try? PayloadDecoder.compare($0) }) else { return .notStored }
             return .bytes(
                 PayloadEncoder.differences(exchange(index).differences(from: summaries, of: requesterID, isComparable: isComparable(index)))
             )
         }
     }
 
-    mutating func answered(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ request: Request, from other: Int) {
+    mutating func handleResponse(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ request: Request, from other: Int) {
         let answer: ReplicaMachine.Response
         switch response {
-        case .disagrees: answer = .placementMismatch
-        case .notHeld: answer = .noCopy
+        case .placementMismatch: answer = .placementMismatch
+        case .notStored: answer = .noCopy
         case .report(let bytes, let tagRemovals):
             for cache in scenario.copies.indices.map({ CacheIndex(UInt16($0)) }) {
                 peers[index].store.removeTags(tagRemovals[cache] ?? [], in: cache)
@@ -133,7 +135,7 @@ extension SimulatedReplicas {
             guard let batch = exchange(index).apply(bytes, request: pull, modes: peers[index].machine.batchModes(of: id)) else {
                 return .none
             }
-            statistics.pages += 1
+            statistics.transferBatches += 1
             if batch.refused > 0 { problem = "a transfer batch had rejected entries: \(batch)" }
             fetchDeferred(batch, at: index, from: other)
             trace(index, "has from \(other) the slots of", of: SlotSet(pull.slots.prefix(batch.slots)))

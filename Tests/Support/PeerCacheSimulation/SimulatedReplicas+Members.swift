@@ -27,7 +27,7 @@ extension SimulatedReplicas {
         side.append(0)
         peers[peers.count - 1].startClock = reading(peers.count - 1)
         queue.push(.tick(peers.count - 1), at: now + 1)
-        queue.push(.follow(peers.count - 1), at: now + 100_000_000)
+        queue.push(.trackReplication(peers.count - 1), at: now + 100_000_000)
     }
 
     /// The latest member table of the main cluster. Tables of new peers that have not found the cluster yet are ignored.
@@ -51,7 +51,7 @@ extension SimulatedReplicas {
         guard peers[index].isAlive, version > peers[index].version else { return }
         let table = tables[version]
         peers[index].version = version
-        defer { followMembers(index, table) }
+        defer { updateLeaseMembers(index, table) }
         // A paused peer skips the tables that were published during its pause, so the new table may have the placement that it already has.
         if table.placement.digest == peers[index].placement.digest { return }
         trace?("\(now / 1_000_000) peer \(index) learns table \(version)")
@@ -63,8 +63,8 @@ extension SimulatedReplicas {
         if isSplit { return heal() }
         if let pause { return resume(pause) }
         guard started < scenario.operations, scenario.silentLosses == 0 else { return }
-        queue.push(.change, at: now + Int64(Int.random(in: scenario.changesEvery, using: &random)) * 1_000_000)
-        guard let table, !scenario.isFilled || started > scenario.keys else { return }
+        queue.push(.change, at: now + Int64(Int.random(in: scenario.changeInterval, using: &random)) * 1_000_000)
+        guard let table, !scenario.prefillsKeys || started > scenario.keys else { return }
         if scenario.waitsUntilSettled || scenario.surges {
             let isSettled = isSettled(table)
             if isSettled, scenario.surges { checkReplicas() }
@@ -85,7 +85,7 @@ extension SimulatedReplicas {
             publish(placed: table.placed.filter { $0 != leaver }, present: table.present)
         case 2 where table.placed.count > 2:
             guard let victim = table.placed.randomElement(using: &random) else { return }
-            if scenario.ackedBy > 1 { return crashSoon(victim, table) }
+            if scenario.ackedBy > 1 { return scheduleCrash(victim, table) }
             crash(victim, table)
         default: break
         }
@@ -111,7 +111,7 @@ extension SimulatedReplicas {
     }
 
     func isSettled(_ table: Table) -> Bool {
-        moving == 0
+        pendingMembershipChanges == 0
             && table.present.allSatisfy {
                 let machine = peers[$0].machine
                 return peers[$0].placement.digest == table.placement.digest
@@ -123,7 +123,7 @@ extension SimulatedReplicas {
     private mutating func split(_ members: [Int]) {
         (isSplit, splitAt) = (true, now)
         // Stop expecting writes from the last 10 ms to survive, because they may not have reached their replicas yet.
-        for key in newest.indices where now - confirmedAt[key] < 10_000_000 { newest[key] = .zero }
+        for key in acknowledgedStamps.indices where now - acknowledgedAt[key] < 10_000_000 { acknowledgedStamps[key] = .zero }
         statistics.splits += 1
         for index in members { side[index] = Int.random(in: 0..<2, using: &random) }
         now += Self.failureDetection
@@ -134,7 +134,7 @@ extension SimulatedReplicas {
     }
 
     private mutating func heal() {
-        queue.push(.change, at: now + Int64(Int.random(in: scenario.changesEvery, using: &random)) * 1_000_000)
+        queue.push(.change, at: now + Int64(Int.random(in: scenario.changeInterval, using: &random)) * 1_000_000)
         isSplit = false
         let members = peers.indices.filter { peers[$0].isAlive }
         // A peer that learns that it was declared dead treats its entries as possibly stale.

@@ -43,7 +43,7 @@ extension SimulatedReplicas {
             if let end = stallEnd(index) { return queue.push(event, at: end) }
             learn(index, version)
         case .deliver(let from, let to, let message): deliver(message, from: from, to: to)
-        case .noAnswer(let index, let id): if peers[index].isAlive { step(index, .answered(id, .none)) }
+        case .noResponse(let index, let id): if peers[index].isAlive { step(index, .answered(id, .none)) }
         case .operate: operate()
         case .change: try change()
         case .start(let count): try start(count)
@@ -51,7 +51,7 @@ extension SimulatedReplicas {
         case .leave(let index): leave(index)
         case .declareDead(let index): declareDead(index)
         case .rejoin(let index): rejoin(index)
-        case .returned(let index): if peers[index].isAlive { returned(index) }
+        case .returned(let index): if peers[index].isAlive { handleDeclaredDead(index) }
         case .loaded(let index, let operation, let key, let lease, let row, let digest, let owner):
             loaded(index, operation, key, lease, row, digest, owner: owner)
         case .beginRemovalRound(let id): beginRemovalRound(id)
@@ -59,14 +59,14 @@ extension SimulatedReplicas {
         case .begin(let id): begin(id)
         case .pollCaller(let id): pollCaller(id)
         case .crash(let victim): if let table { crash(victim, table) }
-        case .follow(let index): followWrites(index)
+        case .trackReplication(let index): trackReplication(index)
         case .replay(let index, let entry, let tries): replay(index, entry, tries)
         }
     }
 
     /// Sends a message. Messages between two peers arrive in order or not at all, and a lost request gets no response.
     mutating func send(_ from: Int, _ to: Int, _ message: Message) {
-        if scenario.slowResponses > 0, case .answer(_, _, .report) = message,
+        if scenario.slowResponses > 0, case .response(_, _, .report) = message,
             Int.random(in: 0..<1_000, using: &random) < scenario.slowResponses
         {
             // The library responds from a separate task, so later messages may overtake this one.
@@ -96,64 +96,66 @@ extension SimulatedReplicas {
         // Every frame carries the sender's clock.
         _ = peers[to].clock.merge(reading(from), wallMilliseconds: wall(to), offsetMillisecondsMax: 10_000)
         switch message {
-        case .question(let id, let bytes, let request): send(to, from, .answer(id, answer(to, from, bytes, request), request))
-        case .answer(let id, let bytes, let request): answered(to, id, bytes, request, from: from)
+        case .request(let id, let bytes, let request): send(to, from, .response(id, answer(to, from, bytes, request), request))
+        case .response(let id, let bytes, let request): handleResponse(to, id, bytes, request, from: from)
         case .renew(let sentAt): if OwnershipLease.grantsRenewal(to: member(from, at: to)) { send(to, from, .renewed(sentAt: sentAt)) }
         case .renewed(let sentAt): updateLease(to) { [voter = peers[from].id] in $0.renew(by: voter, sentAt: sentAt, now: $1) }
         case .apply(let key, let stamp, let row): apply(to, key, stamp, row)
-        case .reads(let notice): notice.hashes.withUnsafeBytes { peers[to].store.noteReads($0, in: notice.cache) }
+        case .recentReads(let notice): notice.hashes.withUnsafeBytes { peers[to].store.noteReads($0, in: notice.cache) }
         case .get(let operation, let key): get(to, from, operation, key)
         case .fetch(let operation, let key, let caller):
             let found = storedEntry(to, key, countsAsUse: true)
             send(to, from, .fetched(operation, key: key, caller: caller, found?.stamp ?? .zero, row: found?.row))
         case .fetched(let operation, let key, let caller, let stamp, let row): fetched(to, caller, operation, key, stamp, row)
         case .write(let operation, let key, let row, let seen): write(to, from, operation, key, row, seen: seen)
-        case .got(let operation, let row, let isHit): handleReadResponse(operation, row, isHit: isHit)
+        case .getResponse(let operation, let row, let isHit): handleReadResponse(operation, row, isHit: isHit)
         case .written(let operation, let stamp, let isIsolated): handleWriteResponse(operation, stamp, by: from, isIsolated: isIsolated)
-        case .notOwner(let operation): resumeCaller(operation, after: .refused(isAgreed: true))
+        case .notOwner(let operation): resumeCaller(operation, after: .refused(hasSamePlacement: true))
         case .readVersioned(let operation, let key): handleVersionedRead(to, from, operation, key)
-        case .looked(let operation, let row, let seen, let isIsolated):
+        case .versionedValue(let operation, let row, let seen, let isIsolated):
             handleVersionedValue(operation, row, seen, by: from, isIsolated: isIsolated)
-        case .overtaken(let operation):
-            statistics.overtaken += 1
+        case .conflict(let operation):
+            statistics.conflicts += 1
             resumeCaller(operation, after: .conflict)
-        case .yourTurn(let operation, let key, let lease, let digest): beginLoad(at: to, for: from, operation, key, lease, digest)
+        case .loadAtCaller(let operation, let key, let lease, let digest): beginLoad(at: to, for: from, operation, key, lease, digest)
         case .fill(let operation, let key, let lease, let row, let digest): fill(to, operation, key, lease, row, digest)
-        case .copy(let operation, let key, let stamp, let row):
+        case .replicate(let operation, let key, let stamp, let row):
             let status = ResponseStatus(apply(to, key, stamp, row))
-            send(to, from, .copied(operation, key: key, stamp, .init(status, needsEntry: row != nil)))
-        case .copied(let operation, let key, let stamp, let response): copied(operation, key, stamp, response, by: from, to: to)
-        case .askProgress(let isRound): send(to, from, .progress(through: peers[to].safety.progress.replicatedThrough, isRound: isRound))
-        case .progress(let clock, let isRound): progressed(to, from, through: clock, isRound: isRound)
+            send(to, from, .replicated(operation, key: key, stamp, .init(status, needsEntry: row != nil)))
+        case .replicated(let operation, let key, let stamp, let response):
+            handleReplicated(operation, key, stamp, response, by: from, to: to)
+        case .requestProgress(let isRound):
+            send(to, from, .progress(through: peers[to].replication.progress.replicatedThrough, isRound: isRound))
+        case .progress(let clock, let isRound): handleProgress(to, from, through: clock, isRound: isRound)
         case .removeOlder(let entry, let tries): send(to, from, .removedOlder(entry, tries: tries, isDone: removeOlder(to, entry)))
         case .removedOlder(let entry, let tries, let isDone): removedOlder(to, entry, tries, isDone: isDone)
-        case .askClock(let id): send(to, from, .clock(id))
+        case .requestClock(let id): send(to, from, .clock(id))
         case .clock: break
         case .removeTag(let id, let tag, let stamp, let digest): removeTag(to, from, id, tag, stamp, digest)
         case .tagRemoved(let id, let isConfirmed): tagRemoved(id, by: from, isConfirmed: isConfirmed)
         }
     }
 
-    private func isRequest(_ message: Message) -> Bool { if case .question = message { true } else { false } }
+    private func isRequest(_ message: Message) -> Bool { if case .request = message { true } else { false } }
 
     private mutating func lost(_ message: Message, from: Int, to: Int) {
         switch message {
-        case .question(let id, _, _): queue.push(.noAnswer(from, id), at: now + 300_000_000)
+        case .request(let id, _, _): queue.push(.noResponse(from, id), at: now + 300_000_000)
         case .apply(let key, _, _): peers[from].machine.markDirty(slot(key), at: peers[to].id)
-        case .answer(let id, _, _): queue.push(.noAnswer(to, id), at: now + 300_000_000)
-        case .get(let operation, _), .got(let operation, _, _), .write(let operation, _, _, _), .written(let operation, _, _),
-            .notOwner(let operation), .overtaken(let operation), .readVersioned(let operation, _), .looked(let operation, _, _, _),
-            .yourTurn(let operation, _, _, _), .fill(let operation, _, _, _, _):
+        case .response(let id, _, _): queue.push(.noResponse(to, id), at: now + 300_000_000)
+        case .get(let operation, _), .getResponse(let operation, _, _), .write(let operation, _, _, _), .written(let operation, _, _),
+            .notOwner(let operation), .conflict(let operation), .readVersioned(let operation, _), .versionedValue(let operation, _, _, _),
+            .loadAtCaller(let operation, _, _, _), .fill(let operation, _, _, _, _):
             handleLostRequest(operation)
         case .fetch(let operation, let key, let caller): fetched(from, caller, operation, key, .zero, nil)
         case .fetched(let operation, let key, let caller, _, _): fetched(to, caller, operation, key, .zero, nil)
-        case .askClock(let id), .clock(let id): removals[id]?.lacksClock = true
+        case .requestClock(let id), .clock(let id): removals[id]?.lacksClock = true
         case .removeTag, .tagRemoved: break  // The request is retried until all members have acknowledged it.
-        case .copy(let id, let key, let stamp, _): copied(id, key, stamp, .missed, by: to, to: from)
-        case .copied(let id, let key, let stamp, _): copied(id, key, stamp, .missed, by: from, to: to)
-        case .askProgress(isRound: true): progressed(from, to, through: nil, isRound: true)
-        case .progress(_, isRound: true): progressed(to, from, through: nil, isRound: true)
-        case .askProgress, .progress, .renew, .renewed, .reads: break
+        case .replicate(let id, let key, let stamp, _): handleReplicated(id, key, stamp, .missed, by: to, to: from)
+        case .replicated(let id, let key, let stamp, _): handleReplicated(id, key, stamp, .missed, by: from, to: to)
+        case .requestProgress(isRound: true): handleProgress(from, to, through: nil, isRound: true)
+        case .progress(_, isRound: true): handleProgress(to, from, through: nil, isRound: true)
+        case .requestProgress, .progress, .renew, .renewed, .recentReads: break
         case .removeOlder(let entry, let tries): removedOlder(from, entry, tries, isDone: false)
         case .removedOlder(let entry, let tries, _): removedOlder(to, entry, tries, isDone: false)
         }
@@ -164,8 +166,8 @@ extension SimulatedReplicas {
     private mutating func operate() {
         guard started < scenario.operations else { return }
         started += 1
-        let isFilling = scenario.isFilled && started <= scenario.keys
-        let interval = scenario.operationsEvery
+        let isFilling = scenario.prefillsKeys && started <= scenario.keys
+        let interval = scenario.operationInterval
         queue.push(.operate, at: now + Int64.random(in: interval.lowerBound * 1_000..<interval.upperBound * 1_000, using: &random))
         if !counts.isEmpty, !isFilling, started.isMultiple(of: 2) { return beginCount() }
         if scenario.tags > 0, !isFilling, started.isMultiple(of: 16), beginTagRemoval() { return }
@@ -181,7 +183,7 @@ extension SimulatedReplicas {
         guard let caller = callers.randomElement(using: &random) else { return }
         let isRead = isBeingWritten[key] || (!isFilling && Int.random(in: 0..<4, using: &random) > 0)
         lastOperation += 1
-        var operation = Operation(key: key, caller: caller, isRead: isRead, minimumVersion: confirmed[key])
+        var operation = Operation(key: key, caller: caller, isRead: isRead, minimumVersion: acknowledgedVersions[key])
         if !isRead {
             // Update the data source before the cache, as the manual tells users to.
             isBeingWritten[key] = true
@@ -206,19 +208,19 @@ extension SimulatedReplicas {
 
     private mutating func handleWriteResponse(_ id: OperationID, _ stamp: Stamp, by owner: Int, isIsolated: Bool) {
         guard let operation = operations.removeValue(forKey: id) else { return }
-        if operation.use != nil { return counted(operation, isIsolated: isIsolated) }
+        if operation.use != nil { return recordAcknowledged(operation, isIsolated: isIsolated) }
         trace?("\(now / 1_000_000) key \(operation.key) is written at \(stamp.clock)")
-        noteInJournal(operation, stamp, at: owner)
+        recordInJournal(operation, stamp, at: owner)
         isBeingWritten[operation.key] = false
         if peers[owner].hasCrashed, !isKnown(operation.key, stamp) { return }
         // The minority side of a partition acknowledges writes until its lease ends. When the partition heals, those values may be
         // discarded, so do not expect them to survive. Removals must survive.
         if isSplit, operation.row != nil, now - splitAt < Self.failureDetection { return }
-        newest[operation.key] = max(newest[operation.key], stamp)
-        if !peers[owner].hasCrashed || scenario.ackedBy > 1 { durableStamps[operation.key] = newest[operation.key] }
-        confirmedAt[operation.key] = now
+        acknowledgedStamps[operation.key] = max(acknowledgedStamps[operation.key], stamp)
+        if !peers[owner].hasCrashed || scenario.ackedBy > 1 { durableStamps[operation.key] = acknowledgedStamps[operation.key] }
+        acknowledgedAt[operation.key] = now
         if pause?.peer == owner { allowLossIfUnreplicated(owner, has: operation.key) }
-        confirmed[operation.key] = max(confirmed[operation.key], operation.minimumVersion)
+        acknowledgedVersions[operation.key] = max(acknowledgedVersions[operation.key], operation.minimumVersion)
     }
 
     /// Whether a live peer knows this stamp or a newer one for the key.
@@ -276,9 +278,9 @@ extension SimulatedReplicas {
         return found
     }
 
-    mutating func mint(_ index: Int, above stamp: Stamp) -> Stamp {
+    mutating func makeStamp(_ index: Int, above stamp: Stamp) -> Stamp {
         Stamp(
-            clock: peers[index].clock.mint(above: stamp.clock, wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
+            clock: peers[index].clock.nextReading(above: stamp.clock, wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
     }
 
     @discardableResult
@@ -289,7 +291,7 @@ extension SimulatedReplicas {
         return bytes.withUnsafeBytes { bytes in
             value.withUnsafeBytes { value in
                 row == nil
-                    ? store.applyTombstone(id(key), bytes.bytes, stamp: stamp, keep: Tick(now.value &+ 9_375), now: now)
+                    ? store.applyTombstone(id(key), bytes.bytes, stamp: stamp, keepUntil: Tick(now.value &+ 9_375), now: now)
                     : tags(of: key).bytes.withUnsafeBytes { tags in
                         store.apply(
                             id(key), bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl(of: key), kind: .explicit, now: now
@@ -303,12 +305,14 @@ extension SimulatedReplicas {
     mutating func put(_ index: Int, _ key: Int, _ row: Int?, _ write: inout OwnerWrite) -> (WriteResult, Stamp) {
         let bytes = Array("\(key)".utf8), value = value(row, of: key)
         let (store, now, id, isServing) = (peers[index].store, tick(index), id(key), access(index, key, forWrite: true).isServing)
-        func stamp(above known: Stamp) -> Stamp? { write.stamp(above: known, mint: { mint(index, above: $0) }, isServing: { isServing }) }
+        func stamp(above known: Stamp) -> Stamp? {
+            write.stamp(above: known, makeStamp: { makeStamp(index, above: $0) }, isServing: { isServing })
+        }
         let (result, chosen) = bytes.withUnsafeBytes { bytes in
             value.withUnsafeBytes { value in
                 let tags = tags(of: key), ttl = ttl(of: key)
                 return row == nil
-                    ? store.remove(id, bytes.bytes, keep: Tick(now.value &+ 9_375), now: now) { stamp(above: $0) }
+                    ? store.remove(id, bytes.bytes, keepUntil: Tick(now.value &+ 9_375), now: now) { stamp(above: $0) }
                     : tags.bytes.withUnsafeBytes { tags in
                         store.set(id, bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now) { stamp(above: $0) }
                     }
@@ -327,28 +331,28 @@ extension SimulatedReplicas {
     private mutating func write(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ row: Int?, seen: Stamp?) {
         var write = OwnerWrite(ackedBy: ackedBy(of: key), isCallerLocal: caller == index, expectedStamp: seen)
         guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(operation)) }
-        let side = peers[index].safety.progress.beginWrite()
-        defer { peers[index].safety.progress.endWrite(side) }
+        let side = peers[index].replication.progress.beginWrite()
+        defer { peers[index].replication.progress.endWrite(side) }
         let (result, stamp) = put(index, key, row, &write)
         let others = replicas(of: key, by: peers[index].placement).filter { $0 != peers[index].id }
         let step = write.next(after: result, others: others.count)
         guard case .replicate(let count, let isRequired) = step else {
-            return send(index, caller, step == .conflict ? .overtaken(operation) : .notOwner(operation))
+            return send(index, caller, step == .conflict ? .conflict(operation) : .notOwner(operation))
         }
-        peers[index].safety.progress.willSend(side, slot: slot(key), to: others)
+        peers[index].replication.progress.willSend(side, slot: slot(key), to: others)
         guard count > 0 else {
-            copy(index, key, stamp, row)
+            replicate(index, key, stamp, row)
             return send(index, caller, .written(operation, stamp, isIsolated: hasFoundedOwnGroup(index)))
         }
         unconfirmed[operation] = PendingWrite(
             caller: caller, stamp: stamp, leaseGeneration: peers[index].lease.generation, isRequired: isRequired,
             confirmations: WriteConfirmations(needed: count, replicas: others.count))
         for other in others.compactMap({ id in peers.firstIndex { $0.id == id } }) {
-            send(index, other, .copy(operation, key: key, stamp, row: row))
+            send(index, other, .replicate(operation, key: key, stamp, row: row))
         }
     }
 
-    mutating func copy(_ index: Int, _ key: Int, _ stamp: Stamp, _ row: Int?) {
+    mutating func replicate(_ index: Int, _ key: Int, _ stamp: Stamp, _ row: Int?) {
         for replica in replicas(of: key, by: peers[index].placement) where replica != peers[index].id {
             if let other = peers.firstIndex(where: { $0.id == replica }) { send(index, other, .apply(key: key, stamp, row: row)) }
         }
@@ -362,7 +366,7 @@ extension SimulatedReplicas {
         }
         guard admitRequest(index, key) else { return send(index, caller, .notOwner(operation)) }
         guard let row = read(index, key) else { return load(index, operation, key) }
-        send(index, caller, .got(operation, row: row, isHit: true))
+        send(index, caller, .getResponse(operation, row: row, isHit: true))
     }
 
     private mutating func fetched(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ stamp: Stamp, _ row: Int?) {
@@ -371,8 +375,8 @@ extension SimulatedReplicas {
             peers[index].store.wouldKeep(id(key), $0.bytes, stamp: stamp, version: 0, tags: tags(of: key))
         }
         if let row, wouldStore {
-            statistics.warm += 1
-            return send(index, caller, .got(operation, row: row, isHit: true))
+            statistics.forwardedReads += 1
+            return send(index, caller, .getResponse(operation, row: row, isHit: true))
         }
         step(index, .demand(SlotSet([slot(key)])))
         send(index, caller, .notOwner(operation))

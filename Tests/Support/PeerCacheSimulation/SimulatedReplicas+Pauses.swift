@@ -20,7 +20,7 @@ extension SimulatedReplicas {
         statistics.pauses += 1
         side[peer] = 1
         trace?("\(now / 1_000_000) peer \(peer) stands still")
-        for key in confirmedAt.indices where now - confirmedAt[key] < Self.inFlightWindow && isOwner(peer, key) {
+        for key in acknowledgedAt.indices where now - acknowledgedAt[key] < Self.inFlightWindow && isOwner(peer, key) {
             for replica in replicas(of: key, by: peers[peer].placement) { peers[peer].machine.markDirty(slot(key), at: replica) }
         }
         for key in durableStamps.indices where isOwner(peer, key) { allowLossIfUnreplicated(peer, has: key) }
@@ -35,7 +35,7 @@ extension SimulatedReplicas {
     /// Allows the owner's latest write to be lost if no replica has received it, which can happen with `ackedBy: 1`. The checks then expect
     /// the caller's journal to replace the older value with a tombstone whose stamp is just below the lost write's.
     mutating func allowLossIfUnreplicated(_ owner: Int, has key: Int) {
-        guard scenario.ackedBy == 1, now - confirmedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
+        guard scenario.ackedBy == 1, now - acknowledgedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
         else { return }
         let isReplicated = peers.indices.contains {
             $0 != owner && peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key]
@@ -45,7 +45,7 @@ extension SimulatedReplicas {
 
     mutating func resume(_ pause: Pause) {
         guard now >= pause.end, let table else { return queue.push(.change, at: pause.end) }
-        queue.push(.change, at: now + Int64(Int.random(in: scenario.changesEvery, using: &random)) * 1_000_000)
+        queue.push(.change, at: now + Int64(Int.random(in: scenario.changeInterval, using: &random)) * 1_000_000)
         trace?("\(now / 1_000_000) peer \(pause.peer) is back")
         self.pause = nil
         side[pause.peer] = 0
@@ -64,7 +64,9 @@ extension SimulatedReplicas {
 
     /// Reports a failure if an owner misses on a key whose acknowledged write it should have.
     mutating func checkMiss(_ index: Int, _ key: Int) {
-        if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == confirmed[key], durableStamps[key] > .zero {
+        if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == acknowledgedVersions[key],
+            durableStamps[key] > .zero
+        {
             problem = "key \(key): its owner \(index) lacks a write that two replicas acknowledged, at \(now / 1_000_000) ms"
         }
         guard pause == nil, rows[key].exists, stampsAtResume[key] > .zero, stampsAtResume[key] == durableStamps[key], isServing(index, key)

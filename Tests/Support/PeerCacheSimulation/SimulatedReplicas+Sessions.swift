@@ -17,11 +17,13 @@ extension SimulatedReplicas {
             try addPeer()
             let newcomer = peers.count - 1
             peers[newcomer].isSearching = Bool.random(using: &random)
-            (moving, statistics.joins, statistics.isolatedJoins) = (moving + 1, statistics.joins + 1, statistics.isolatedJoins + 1)
+            (pendingMembershipChanges, statistics.joins, statistics.isolatedJoins) = (
+                pendingMembershipChanges + 1, statistics.joins + 1, statistics.isolatedJoins + 1
+            )
             publish(placed: [newcomer], present: [newcomer], isIsolated: true)
             queue.push(.mergeGroup([newcomer]), at: now + duration)
         case .leave where table.placed.count > 3:
-            moving += 1
+            pendingMembershipChanges += 1
             leave(victim)
         case .crash where table.placed.count > 3: crash(victim, table)
         case .pause:
@@ -38,7 +40,7 @@ extension SimulatedReplicas {
 
     private mutating func lose(_ victim: Int, for duration: Int64) {
         trace?("\(now / 1_000_000) peer \(victim) is \(side[victim] == 0 ? "paused" : "cut off")")
-        moving += 1
+        pendingMembershipChanges += 1
         queue.push(.declareDead(victim), at: now + Self.failureDetection)
         // A paused peer runs for a moment before it hears that it was declared dead.
         queue.push(.rejoin(victim), at: now + duration + 150_000_000)
@@ -52,8 +54,8 @@ extension SimulatedReplicas {
 
     mutating func rejoin(_ victim: Int) {
         guard let members = table.map({ $0.placed + [victim] }) else { return }
-        (side[victim], stall, moving) = (0, nil, moving - 1)
-        returned(victim)
+        (side[victim], stall, pendingMembershipChanges) = (0, nil, pendingMembershipChanges - 1)
+        handleDeclaredDead(victim)
         publish(placed: members, present: members)
     }
 

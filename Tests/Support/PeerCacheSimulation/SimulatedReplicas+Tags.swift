@@ -50,16 +50,16 @@ extension SimulatedReplicas {
     /// Reads the clocks of all members by sending each an empty request. Every response carries its sender's clock.
     private mutating func requestClocks(_ id: OperationID) {
         guard let call = removals[id] else { return }
-        for member in members(of: call.caller) { send(call.caller, member, .askClock(id)) }
+        for member in members(of: call.caller) { send(call.caller, member, .requestClock(id)) }
         queue.push(.beginRemovalRound(id), at: now + 8_000_000)
     }
 
     mutating func beginRemovalRound(_ id: OperationID) {
         guard var call = removals[id] else { return }
         guard peers[call.caller].isAlive else { return end(id, isDone: false) }
-        var rounds = call.rounds ?? RemovalRounds(stamp: mint(call.caller, above: .zero), hasAllClocks: !call.lacksClock)
+        var rounds = call.rounds ?? RemovalRounds(stamp: makeStamp(call.caller, above: .zero), hasAllClocks: !call.lacksClock)
         let members = members(of: call.caller), digest = peers[call.caller].placement.digest
-        if rounds.begin(members: members.map { peers[$0].id }, placement: digest) { removeHere(call.caller, call.tag, rounds.stamp) }
+        if rounds.begin(members: members.map { peers[$0].id }, placement: digest) { removeTagLocally(call.caller, call.tag, rounds.stamp) }
         for member in members where rounds.isWaiting(for: peers[member].id) {
             send(call.caller, member, .removeTag(id, tag: call.tag, rounds.stamp, digest: digest))
         }
@@ -71,7 +71,7 @@ extension SimulatedReplicas {
 
     mutating func endRemovalRound(_ id: OperationID) {
         guard let call = removals[id], var rounds = call.rounds else { return }
-        let step = rounds.end(placement: peers[call.caller].placement.digest) { mint(call.caller, above: .zero) }
+        let step = rounds.end(placement: peers[call.caller].placement.digest) { makeStamp(call.caller, above: .zero) }
         removals[id]?.rounds = rounds
         if step == .done { end(id, isDone: true) } else { beginRemovalRound(id) }
     }
@@ -81,7 +81,7 @@ extension SimulatedReplicas {
         if isConfirmed { removals[id]?.rounds?.acknowledge(by: member) }
     }
 
-    private func removeHere(_ index: Int, _ tag: Int, _ stamp: Stamp) {
+    private func removeTagLocally(_ index: Int, _ tag: Int, _ stamp: Stamp) {
         trace?("\(now / 1_000_000) peer \(index) removes tag \(tag) at \(stamp.clock)")
         for cache in scenario.copies.indices {
             peers[index].store.removeTags([TagRemovalRecord(tag: Self.tag(tag), clock: stamp.clock)], in: CacheIndex(UInt16(cache)))
@@ -92,14 +92,14 @@ extension SimulatedReplicas {
         guard let call = removals.removeValue(forKey: id) else { return }
         for key in (0..<scenario.keys).filter({ $0 % scenario.tags == call.tag }) {
             isBeingWritten[key] = false
-            if isDone { confirmed[key] = max(confirmed[key], call.versions[key] ?? 0) }
+            if isDone { acknowledgedVersions[key] = max(acknowledgedVersions[key], call.versions[key] ?? 0) }
         }
         if isDone { statistics.tagRemovals += 1 }
     }
 
     /// Handles a tag removal request at a member.
     mutating func removeTag(_ index: Int, _ caller: Int, _ id: OperationID, _ tag: Int, _ stamp: Stamp, _ digest: UInt64) {
-        removeHere(index, tag, stamp)
+        removeTagLocally(index, tag, stamp)
         let isConfirmed = RemovalRounds.mayAcknowledge(requested: digest, placement: peers[index].placement.digest)
         send(index, caller, .tagRemoved(id, isConfirmed: isConfirmed))
     }

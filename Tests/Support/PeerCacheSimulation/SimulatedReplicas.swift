@@ -18,7 +18,7 @@ package struct SimulatedReplicas {
         /// The total number of operations to start.
         package var operations = 2_000
         /// The interval between operations, in microseconds.
-        package var operationsEvery: Range<Int64> = 500..<8_000
+        package var operationInterval: Range<Int64> = 500..<8_000
         /// Whether each membership change waits until the cluster has settled.
         package var waitsUntilSettled = true
         package var crashes = false
@@ -34,11 +34,11 @@ package struct SimulatedReplicas {
         /// The number of responses to takeover requests per 1,000 that are delayed by up to two seconds.
         package var slowResponses = 0
         /// The interval between membership changes, in milliseconds.
-        package var changesEvery = 500..<4_000
+        package var changeInterval = 500..<4_000
         /// Whether several peers join or leave at once. Some joining peers find each other before they find the cluster.
         package var surges = false
         /// Whether the first operations write each key once, before any membership change.
-        package var isFilled = false
+        package var prefillsKeys = false
         /// The number of additional keys that are used as counters.
         package var counters = 0
         /// The number of distinct tags that keys share. One of them is removed occasionally.
@@ -82,8 +82,8 @@ package struct SimulatedReplicas {
         /// Creates a scenario in which caches have different replica counts and several peers join or leave at once.
         package init(surge seed: UInt64) {
             self.init(seed: seed)
-            (surges, isFilled, keys, operations, operationsEvery) = (true, true, 96, 400, 500..<30_000)
-            changesEvery = 50..<400
+            (surges, prefillsKeys, keys, operations, operationInterval) = (true, true, 96, 400, 500..<30_000)
+            changeInterval = 50..<400
             peers = 3 + Int(seed % 13 / 3)
             copies = [[1, 2], [2, 3], [1, 3], [1, 2, 3]][Int(seed % 4)]
             waitsUntilSettled = seed % 3 > 0
@@ -108,7 +108,7 @@ package struct SimulatedReplicas {
         package init(pausing seed: UInt64) {
             self.init(seed: seed)
             copies = [[3], [2], [2, 3], [3]][Int(seed % 4)]
-            (pauses, operations, operationsEvery, changesEvery) = (true, 400, 2_000..<60_000, 50..<600)
+            (pauses, operations, operationInterval, changeInterval) = (true, 400, 2_000..<60_000, 50..<600)
             if copies == [3], seed % 4 == 3 { ackedBy = 2 }
         }
 
@@ -116,21 +116,21 @@ package struct SimulatedReplicas {
         package init(acknowledging seed: UInt64) {
             self.init(seed: seed)
             copies = [seed % 4 == 3 ? 4 : 3]
-            (peers, ackedBy, crashes, operations, operationsEvery, changesEvery) = (5, 2, true, 2_400, 500..<8_000, 1_000..<1_500)
+            (peers, ackedBy, crashes, operations, operationInterval, changeInterval) = (5, 2, true, 2_400, 500..<8_000, 1_000..<1_500)
         }
 
         /// Creates a scenario with sessions and counters during deploys, crashes, pauses, partitions and isolated starts.
         package init(sessions seed: UInt64) {
             self.init(seed: seed)
             (peers, copies, keys, counters, sessions) = (4 + Int(seed % 2), [1 + Int(seed % 3), 3], 120, 4, 16)
-            (operations, operationsEvery, changesEvery, expires) = (1_600, 1_000..<20_000, 200..<900, seed % 4 == 1)
+            (operations, operationInterval, changeInterval, expires) = (1_600, 1_000..<20_000, 200..<900, seed % 4 == 1)
         }
 
         /// Like ``init(sessions:)``, with another cache that keeps the stores full.
         package init(full seed: UInt64) {
             self.init(sessions: seed)
             (peers, copies, keys, valueBytes, expires) = (5, [2, 3], 3_000, 4_000, false)
-            (operations, operationsEvery, changesEvery) = (6_000, 500..<4_000, 1_500..<3_000)
+            (operations, operationInterval, changeInterval) = (6_000, 500..<4_000, 1_500..<3_000)
             (hasLoaders, policy) = (seed % 2 == 0, seed % 4 < 2 ? .lru : .tinyLFU)
         }
 
@@ -152,8 +152,8 @@ package struct SimulatedReplicas {
         package var hits = 0
         package var loads = 0
         /// Reads that a slot's previous owner served during a takeover.
-        package var warm = 0
-        package var lapses = 0
+        package var forwardedReads = 0
+        package var leaseExpiries = 0
         package var joins = 0
         package var leaves = 0
         package var crashes = 0
@@ -164,13 +164,13 @@ package struct SimulatedReplicas {
         /// New peers that ran separately before they found the cluster.
         package var isolatedJoins = 0
         package var losses = 0
-        package var pages = 0
+        package var transferBatches = 0
         package var repairs = 0
         package var failures = 0
         /// Acknowledged increments.
-        package var counted = 0
+        package var increments = 0
         /// Increments that conflicted with another write.
-        package var overtaken = 0
+        package var conflicts = 0
         package var tagRemovals = 0
         /// Failed loads.
         package var failedLoads = 0
@@ -211,7 +211,7 @@ package struct SimulatedReplicas {
         var hasCrashed = false
         /// The peers that never receive the messages that this peer had in flight when it crashed.
         var cutFrom: Set<Int> = []  // Never iterated, to keep runs deterministic.
-        var safety = ReplicationTracking()
+        var replication = ReplicationTracking()
         var leavesAt: Int64?
     }
 
@@ -219,7 +219,7 @@ package struct SimulatedReplicas {
         case tick(Int)
         case learn(Int, version: Int)
         case deliver(from: Int, to: Int, Message)
-        case noAnswer(Int, ReplicaMachine.CallID)
+        case noResponse(Int, ReplicaMachine.CallID)
         case operate
         case change
         case start(Int), mergeGroup([Int]), leave(Int)
@@ -229,30 +229,30 @@ package struct SimulatedReplicas {
         case beginRemovalRound(OperationID), endRemovalRound(OperationID)
         case begin(OperationID), pollCaller(OperationID)
         case crash(Int)
-        case follow(Int)
+        case trackReplication(Int)
         case replay(Int, CallerJournal.Entry, tries: Int)
     }
 
     typealias OperationID = Int
 
     enum Message {
-        case question(ReplicaMachine.CallID, [UInt8], Request)
-        case answer(ReplicaMachine.CallID, Response, Request)
-        case reads(RecentReads.Notice)
+        case request(ReplicaMachine.CallID, [UInt8], Request)
+        case response(ReplicaMachine.CallID, Response, Request)
+        case recentReads(RecentReads.Notice)
         case renew(sentAt: Int64), renewed(sentAt: Int64)
         case apply(key: Int, Stamp, row: Int?)
         case get(OperationID, key: Int), write(OperationID, key: Int, row: Int?, seen: Stamp?)
         /// During a takeover, the new owner forwards a read to the slot's previous owner with `fetch`, and gets `fetched` in response.
         case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
-        case got(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), overtaken(OperationID)
+        case getResponse(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), conflict(OperationID)
         /// `isIsolated` is true if the owner belonged to a group that had not met the cluster.
         case written(OperationID, Stamp, isIsolated: Bool)
-        case readVersioned(OperationID, key: Int), looked(OperationID, row: Int?, Stamp, isIsolated: Bool)
-        case yourTurn(OperationID, key: Int, lease: Stamp, digest: UInt64)
+        case readVersioned(OperationID, key: Int), versionedValue(OperationID, row: Int?, Stamp, isIsolated: Bool)
+        case loadAtCaller(OperationID, key: Int, lease: Stamp, digest: UInt64)
         case fill(OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64)
-        case askClock(OperationID), removeTag(OperationID, tag: Int, Stamp, digest: UInt64), tagRemoved(OperationID, isConfirmed: Bool)
-        case copy(OperationID, key: Int, Stamp, row: Int?), copied(OperationID, key: Int, Stamp, WriteConfirmations.Response)
-        case askProgress(isRound: Bool), progress(through: UInt64, isRound: Bool)
+        case requestClock(OperationID), removeTag(OperationID, tag: Int, Stamp, digest: UInt64), tagRemoved(OperationID, isConfirmed: Bool)
+        case replicate(OperationID, key: Int, Stamp, row: Int?), replicated(OperationID, key: Int, Stamp, WriteConfirmations.Response)
+        case requestProgress(isRound: Bool), progress(through: UInt64, isRound: Bool)
         case removeOlder(CallerJournal.Entry, tries: Int), removedOlder(CallerJournal.Entry, tries: Int, isDone: Bool)
         /// An empty response that only carries the sender's clock, as every message does.
         case clock(OperationID)
@@ -261,7 +261,7 @@ package struct SimulatedReplicas {
     typealias Request = ReplicaMachine.Request
 
     enum Response {
-        case bytes([UInt8]), disagrees, notHeld
+        case bytes([UInt8]), placementMismatch, notStored
         /// A response to a takeover request, with the sender's tag removals. The library sends the removals first, on the same connection.
         case report([UInt8], tagRemovals: [CacheIndex: [TagRemovalRecord]])
     }
@@ -308,7 +308,7 @@ package struct SimulatedReplicas {
     /// All member tables, oldest first.
     var tables: [Table] = []
     /// The number of peers that are about to join or leave.
-    var moving = 0
+    var pendingMembershipChanges = 0
     var lastDelivery: [Int: Int64] = [:]  // Never iterated, to keep runs deterministic.
     var operations: [OperationID: Operation] = [:]  // Never iterated, to keep runs deterministic.
     var lastOperation = 0
@@ -317,10 +317,10 @@ package struct SimulatedReplicas {
     /// The data source, which has a version for each key and records whether its row exists.
     var rows: [(version: Int, exists: Bool)]
     /// For each key, the newest version whose write or removal was acknowledged. It is reset if all replicas of that write are lost.
-    var confirmed: [Int]
+    var acknowledgedVersions: [Int]
     /// For each key, the highest stamp of an acknowledged write or removal. It is lowered if all replicas of that write are lost.
-    var newest: [Stamp]
-    /// The stamps from ``newest`` that must not be lost.
+    var acknowledgedStamps: [Stamp]
+    /// The stamps from ``acknowledgedStamps`` that must not be lost.
     var durableStamps: [Stamp]
     /// The stamps that all replicas had when the cluster was last settled. A crash resets them.
     var replicatedStamps: [Stamp]
@@ -335,7 +335,7 @@ package struct SimulatedReplicas {
     /// For each key, the stamp that all of its replicas had when a paused peer resumed, not counting the paused peer.
     var stampsAtResume: [Stamp]
     /// The time of each key's last acknowledged write.
-    var confirmedAt: [Int64]
+    var acknowledgedAt: [Int64]
     var isBeingWritten: [Bool]
     /// The counters, followed by the sessions.
     var counts: [Count]
@@ -344,12 +344,12 @@ package struct SimulatedReplicas {
         self.scenario = scenario
         random = SeededRandom(seed: scenario.seed)
         rows = Array(repeating: (0, true), count: scenario.keys)
-        confirmed = Array(repeating: 0, count: scenario.keys)
-        newest = Array(repeating: .zero, count: scenario.keys)
-        durableStamps = newest
-        replicatedStamps = newest
-        stampsAtResume = newest
-        confirmedAt = Array(repeating: 0, count: scenario.keys)
+        acknowledgedVersions = Array(repeating: 0, count: scenario.keys)
+        acknowledgedStamps = Array(repeating: .zero, count: scenario.keys)
+        durableStamps = acknowledgedStamps
+        replicatedStamps = acknowledgedStamps
+        stampsAtResume = acknowledgedStamps
+        acknowledgedAt = Array(repeating: 0, count: scenario.keys)
         isBeingWritten = Array(repeating: false, count: scenario.keys)
         counts = Array(repeating: Count(), count: scenario.counters + scenario.sessions)
         guard let secret = HashSecret((0..<HashSecret.byteCount).map { UInt8(truncatingIfNeeded: $0 &* 37) }) else {
@@ -359,7 +359,7 @@ package struct SimulatedReplicas {
         for _ in 0..<scenario.peers { try addPeer() }
         publish(placed: Array(peers.indices), present: Array(peers.indices))
         queue.push(.operate, at: 1_000_000_000)
-        queue.push(.change, at: 1_000_000_000 + Int64(scenario.changesEvery.lowerBound) * 2_000_000)
+        queue.push(.change, at: 1_000_000_000 + Int64(scenario.changeInterval.lowerBound) * 2_000_000)
     }
 
     /// Runs all operations, lets the cluster settle for 20 s, and then checks every key on its replicas.
@@ -369,7 +369,7 @@ package struct SimulatedReplicas {
             now = time
             hash = (hash ^ UInt64(time)) &* 0x100_0000_01B3
             try handle(event)
-            if started >= scenario.operations, endTime == .max, !isSplit, pause == nil, moving == 0,
+            if started >= scenario.operations, endTime == .max, !isSplit, pause == nil, pendingMembershipChanges == 0,
                 peers.allSatisfy({ $0.leavesAt == nil })
             {
                 endTime = now + 20_000_000_000

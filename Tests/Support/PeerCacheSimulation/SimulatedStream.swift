@@ -21,7 +21,7 @@ enum HandshakeAnswer {
 /// A TCP connection in a ``SimulatedNetwork``. End 0 is the dialer and end 1 is the listener.
 final class SimulatedStream {
     enum Stage { case none, dialling, connected, established, closed }
-    struct End {
+    struct Endpoint {
         /// The host of this end. `process` is the process that owns the socket.
         var host: Int
         var process = -1
@@ -37,11 +37,11 @@ final class SimulatedStream {
         var unacknowledgedSince: Int64?
     }
     let number: Int
-    var ends: [End]
+    var endpoints: [Endpoint]
 
     init(number: Int, from host: Int) {
         self.number = number
-        ends = [End(host: host), End(host: -1)]
-        ends[0].stage = .dialling
+        endpoints = [Endpoint(host: host), Endpoint(host: -1)]
+        endpoints[0].stage = .dialling
     }
 }

@@ -9,8 +9,8 @@ package enum StreamMeasurements {
         network.streamTimeout = .max
         network.hosts = [SimulatedNetwork.Host(), SimulatedNetwork.Host()]
         let stream = network.makeStream(from: 0)
-        stream.ends[1].host = 1
-        for end in 0...1 { stream.ends[end].stage = .established }
+        stream.endpoints[1].host = 1
+        for end in 0...1 { stream.endpoints[end].stage = .established }
         var answeredAt = [Int64?](repeating: nil, count: count)
         for probe in 0..<count {
             for ping in 0..<3 { network.schedule(.action(probe * 3 + ping), at: Int64(probe) * second + Int64(ping) * second / 10) }

@@ -44,7 +44,7 @@ package enum OwnedMessage: Hashable, Sendable {
         case .response(let response): response.withWire { WireEncoder.response($0, append: append) }
         case .chunk(let id, let isResponse, let bytes):
             bytes.withUnsafeBytes { WireEncoder.chunk(id: id, isResponse: isResponse, bytes: $0, append: append) }
-        case .taken(let chunks): WireEncoder.taken(chunks: chunks, append: append)
+        case .taken(let chunks): WireEncoder.acknowledge(chunks: chunks, append: append)
         case .cancel(let id): WireEncoder.cancel(id: id, append: append)
         case .goodbye(let goodbye): WireEncoder.goodbye(goodbye, append: append)
         }
@@ -100,7 +100,7 @@ package struct OwnedRequest: Hashable, Sendable {
         chunkedBytes = wire.chunkedBytes
         placement = wire.placement
         lease = wire.lease
-        scheme = wire.scheme
+        scheme = wire.quorumCode
         tags = Array(wire.tags)
     }
 
@@ -120,7 +120,7 @@ package struct OwnedRequest: Hashable, Sendable {
                     wire.chunkedBytes = chunkedBytes
                     wire.placement = placement
                     wire.lease = lease
-                    wire.scheme = scheme
+                    wire.quorumCode = scheme
                     tags.withUnsafeBytes { tags in
                         wire.tags = tags
                         body(wire)

@@ -7,12 +7,12 @@ struct CrashScenarios {
     let options: GossipOptions
     private var sizes: [Int] { options.sizes.filter { $0 <= 128 } }
 
-    func cells() -> [GossipBenchmark.Cell] {
-        var cells: [GossipBenchmark.Cell] = []
+    func jobs() -> [GossipBenchmark.Job] {
+        var cells: [GossipBenchmark.Job] = []
         for size in sizes { for loss in options.losses { cells.append { killed(size, loss) } } }
         cells.append { killed(2, 0) }
         if options.sizes.contains(1000), options.losses.contains(0) { cells.append { killed(1000, 0) } }
-        if sizes.contains(16) { cells.append { manyAtOnce() } }
+        if sizes.contains(16) { cells.append { simultaneousCrashes() } }
         for size in sizes {
             for loss in options.losses {
                 for refused in [0, 400] as [Int64] { cells.append { resetOnly(size, loss, refused) } }
@@ -54,7 +54,7 @@ struct CrashScenarios {
         ]
     }
 
-    private func manyAtOnce() -> [GossipMeasurement] {
+    private func simultaneousCrashes() -> [GossipMeasurement] {
         let lab = lab(16, 0), rounds = max(2, options.crashes / 10)
         var withPaused: [Int64] = [], third: [Int64] = []
         for _ in 0..<rounds {

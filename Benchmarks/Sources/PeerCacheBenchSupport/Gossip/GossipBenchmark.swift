@@ -3,19 +3,19 @@ internal import SharedSimulation
 /// Measures failure detection in the simulator and compares each result with its target. The `gossip` command runs it.
 public enum GossipBenchmark {
     /// An independent unit of work that can run in parallel with the others.
-    typealias Cell = @Sendable () -> [GossipMeasurement]
+    typealias Job = @Sendable () -> [GossipMeasurement]
 
     /// Runs the selected tables and reports the results in order, each as soon as all earlier cells have finished. The results are
     /// determined by the options alone, except for those measured in wall-clock time.
     /// - Parameter threads: The number of cells that run concurrently.
     public static func run(_ options: GossipOptions, threads: Int = 1, _ report: (GossipMeasurement) -> Void) async {
-        var cells: [Cell] = []
+        var cells: [Job] = []
         for table in options.tables {
             switch table {
-            case .silent: cells += SilentFailures(options: options).cells()
-            case .crash: cells += CrashScenarios(options: options).cells()
-            case .other: cells += OtherScenarios(options: options).cells()
-            case .random: cells += randomCells(options)
+            case .silent: cells += SilentFailures(options: options).jobs()
+            case .crash: cells += CrashScenarios(options: options).jobs()
+            case .other: cells += OtherScenarios(options: options).jobs()
+            case .random: cells += randomJobs(options)
             }
         }
         await withTaskGroup(of: (Int, [GossipMeasurement]).self) { group in
@@ -39,7 +39,7 @@ public enum GossipBenchmark {
     }
 
     /// Splits the random scenarios into cells of fifty.
-    private static func randomCells(_ options: GossipOptions) -> [Cell] {
+    private static func randomJobs(_ options: GossipOptions) -> [Job] {
         let first = options.seed, last = first + UInt64(max(1, options.scenarios)) - 1
         return stride(from: first, through: last, by: 50).map { begin in
             {

@@ -23,7 +23,7 @@ final class GossipLab {
         random = SeededRandom(seed: seed &+ 99)
         cluster = SimulatedCluster(scenario, seed: seed)
         cluster.checksEveryChange = size <= 16
-        cluster.onEvent = { [weak self] observer, event in self?.note(event, by: observer) }
+        cluster.onEvent = { [weak self] observer, event in self?.record(event, by: observer) }
         cluster.start()
         cluster.advance(by: scenario.startSpread + Self.second)
         waitForConvergence()
@@ -31,7 +31,7 @@ final class GossipLab {
         cluster.advance(by: 30 * Self.second)
     }
 
-    private func note(_ event: MembershipEvent, by observer: Int) {
+    private func record(_ event: MembershipEvent, by observer: Int) {
         switch event {
         case .dead(let id, _), .left(let id):
             guard let subject = cluster.number(of: id), let at = lostAt[subject], !cluster.isPaused(observer) else { return }
@@ -76,7 +76,7 @@ final class GossipLab {
     }
 
     /// Runs without failures. Returns the message bytes and wire bytes per peer and second, and the number of false positives.
-    func quiet(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
+    func measureIdle(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
         let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.falsePositives.count
         cluster.advance(by: seconds * Self.second)
         let peerSeconds = Double(size) * Double(seconds)

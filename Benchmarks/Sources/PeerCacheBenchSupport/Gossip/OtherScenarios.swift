@@ -7,8 +7,8 @@ struct OtherScenarios {
     let options: GossipOptions
     private let second = GossipLab.second
 
-    func cells() -> [GossipBenchmark.Cell] {
-        var cells: [GossipBenchmark.Cell] = []
+    func jobs() -> [GossipBenchmark.Job] {
+        var cells: [GossipBenchmark.Job] = []
         for size in options.sizes where size <= 128 {
             for length in [2, 10, 60] as [Int64] { cells.append { paused(size, length) } }
             for minutes in [5, 120] as [Int64] where minutes == 5 || options.hoursScale >= 0.01 {
@@ -130,7 +130,7 @@ struct OtherScenarios {
         var lab: GossipLab?
         let joining = clock.measure { lab = self.lab(1000) }
         let inputs = lab?.cluster.counts.inputs ?? 0
-        let minute = clock.measure { _ = lab?.quiet(seconds: 60) }
+        let minute = clock.measure { _ = lab?.measureIdle(seconds: 60) }
         let handled = max(1, (lab?.cluster.counts.inputs ?? 0) - inputs)
         let each = minute / .microseconds(1) / Double(handled)
         return [

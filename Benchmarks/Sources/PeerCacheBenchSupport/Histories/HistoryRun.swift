@@ -63,7 +63,7 @@ public struct HistoryRun: Sendable {
             if profile == "sessions" { scenario = .init(sessions: seed) }
             if profile == "full" { scenario = .init(full: seed) }
             if profile == "fast" {
-                (scenario.operations, scenario.changesEvery) = (300, 50..<400)
+                (scenario.operations, scenario.changeInterval) = (300, 50..<400)
                 // Disable partitions. If successive partitions cut a new owner off from the previous owners of a slot, the new owner
                 // discards the writes that it accepted between the partitions.
                 scenario.splits = false
@@ -74,13 +74,13 @@ public struct HistoryRun: Sendable {
             let statistics = simulation.statistics
             (problem, hash) = (simulation.problem, simulation.hash)
             counters = [
-                ("fast hits", statistics.hits), ("fast loads", statistics.loads), ("forwarded reads", statistics.warm),
+                ("fast hits", statistics.hits), ("fast loads", statistics.loads), ("forwarded reads", statistics.forwardedReads),
                 ("joins", statistics.joins), ("leaves", statistics.leaves), ("fast crashes", statistics.crashes),
                 ("fast splits", statistics.splits),
-                ("pauses", statistics.pauses), ("lapsed leases", statistics.lapses),
+                ("pauses", statistics.pauses), ("lapsed leases", statistics.leaseExpiries),
                 ("fast losses", statistics.losses), ("repairs", statistics.repairs), ("concurrent joins and leaves", statistics.surges),
                 ("isolated joins", statistics.isolatedJoins), ("replica checks", statistics.checks),
-                ("increments", statistics.counted), ("increment conflicts", statistics.overtaken),
+                ("increments", statistics.increments), ("increment conflicts", statistics.conflicts),
                 ("tag removals", statistics.tagRemovals), ("failed loads", statistics.failedLoads),
                 ("expired hits", statistics.expiredHits),
                 ("session reads", statistics.sessionReads), ("isolated writes", statistics.isolatedWrites),

@@ -20,7 +20,7 @@ public struct ReplicaRun: Sendable {
     /// The number of peers that crashed.
     public let crashes: Int
     /// The number of transfer batches that were fetched.
-    public let pages: Int
+    public let transferBatches: Int
     /// The number of buckets that were repaired.
     public let repairs: Int
 
@@ -31,8 +31,8 @@ public struct ReplicaRun: Sendable {
         let statistics = simulation.statistics
         self.seed = seed
         problem = simulation.problem
-        (hits, loads, warmHits) = (statistics.hits, statistics.loads, statistics.warm)
+        (hits, loads, warmHits) = (statistics.hits, statistics.loads, statistics.forwardedReads)
         (joins, leaves, crashes) = (statistics.joins, statistics.leaves, statistics.crashes)
-        (pages, repairs) = (statistics.pages, statistics.repairs)
+        (transferBatches, repairs) = (statistics.transferBatches, statistics.repairs)
     }
 }

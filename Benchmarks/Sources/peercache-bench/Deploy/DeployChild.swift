@@ -27,7 +27,7 @@ final class DeployChild {
     private let shared = Shared()
 
     init(seeds: [String], _ cluster: DeployCluster, _ log: LoadLog) throws {
-        process = try ChildProcess.another(["deploy-peer"] + cluster.arguments + seeds.flatMap { ["--seed", $0] })
+        process = try ChildProcess.spawnSelf(["deploy-peer"] + cluster.arguments + seeds.flatMap { ["--seed", $0] })
         var line = ""
         while !line.hasPrefix("listens ") { line = try process.readLine() }
         address = String(line.dropFirst("listens ".count))

@@ -37,7 +37,7 @@ struct EverywhereCommand: AsyncParsableCommand {
 
         var children: [ChildProcess] = []
         defer { for child in children { child.kill() } }
-        for _ in 1..<members { children.append(try .another(["everywhere-member", "--seed", member.peer.address ?? ""])) }
+        for _ in 1..<members { children.append(try .spawnSelf(["everywhere-member", "--seed", member.peer.address ?? ""])) }
         for child in children { _ = try child.readLine() }
         while member.peer.snapshot().memberCount < members { try await Task.sleep(for: .milliseconds(10)) }
         for size in chosenSizes {

@@ -34,12 +34,12 @@ struct ClusterCommand: AsyncParsableCommand {
         let load = try options.load(cluster.peers.map(\.cache))
         Report.progress("\(peers) peers running; \(options.callers) callers")
         if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false) }
-        let before = ReadShares(cluster.peers), loadsBefore = cluster.loaderCalls.total
+        let before = ReadSources(cluster.peers), loadsBefore = cluster.loaderCalls.total
         let result = await load.run(callers: options.callers, seconds: options.seconds, printsProgress: true)
         let loads = cluster.loaderCalls.total - loadsBefore
         var measurements = Measurements()
         measurements.add("cluster", result)
-        ReadShares(cluster.peers).add(since: before, "cluster", into: &measurements)
+        ReadSources(cluster.peers).add(since: before, "cluster", into: &measurements)
         measurements.add("cluster.loads", Double(loads), "calls")
         await cluster.stop()
         Report.write(measurements, asJSON: options.json)

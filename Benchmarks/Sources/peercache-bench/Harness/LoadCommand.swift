@@ -79,11 +79,11 @@ struct LoadCommand: AsyncParsableCommand {
         let load = try options.load([observer.cache])
         if !noFill { try await observer.cache.fill(load.keys, load.value) }
         if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false) }
-        let before = ReadShares([observer])
+        let before = ReadSources([observer])
         let result = await load.run(callers: options.callers, seconds: options.seconds, printsProgress: true)
         var measurements = Measurements()
         measurements.add("load", result)
-        ReadShares([observer]).add(since: before, "load", into: &measurements)
+        ReadSources([observer]).add(since: before, "load", into: &measurements)
         Report.write(measurements, asJSON: options.json)
         if let failure = result.failure { Report.progress("\(result.failed) operations failed, for example: \(failure)") }
     }

@@ -36,7 +36,7 @@ final class MemberChild {
     }
 
     static func peerCache(_ name: String, seeds: [String]) throws -> MemberChild {
-        try MemberChild(ChildProcess.another(["member"] + seeds.flatMap { ["--seed", $0] }))
+        try MemberChild(ChildProcess.spawnSelf(["member"] + seeds.flatMap { ["--seed", $0] }))
     }
 
     /// Returns how many of the other `children` this member has seen join.

@@ -31,15 +31,15 @@ final class ResidentMemoryMonitor: Sendable {
         /// The number of seconds after which the memory stayed at or below the target, or nil if it never did.
         var reached: Double?
         /// The resident bytes at the last sample within the first five seconds.
-        var afterFive = 0
+        var residentAfter5s = 0
     }
     private let state = Mutex(MonitorResult())
     var result: MonitorResult { state.withLock { $0 } }
 
-    func note(_ seconds: Double, resident: Int, target: Int) {
+    func record(_ seconds: Double, resident: Int, target: Int) {
         state.withLock { state in
             if resident > target { state.reached = nil } else if state.reached == nil { state.reached = seconds }
-            if seconds <= 5 { state.afterFive = resident }
+            if seconds <= 5 { state.residentAfter5s = resident }
         }
     }
 }

@@ -64,7 +64,7 @@ struct MemoryCommand: AsyncParsableCommand {
     }
 
     private func measure(_ part: MemoryPart, _ policy: StoreSubject.Policy) throws -> [MemoryMeasurement] {
-        let child = try ChildProcess.another(
+        let child = try ChildProcess.spawnSelf(
             [
                 "memory-part", part.rawValue, "--policy", policy.rawValue, "--entries", "\(shape.entries)", "--value-bytes",
                 "\(shape.valueBytes)", "--limit-megabytes", "\(shape.limitMegabytes)", "--sweep-megabytes", "\(shape.sweepMegabytes)",

@@ -105,7 +105,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
             let start = Clock.nanoseconds
             while !isOver.isSet {
                 let seconds = Double(Clock.nanoseconds - start) / 1e9, resident = ResidentMemory.quick - before
-                monitor.note(seconds, resident: resident, target: target)
+                monitor.record(seconds, resident: resident, target: target)
                 usleep(10_000)
             }
         }
@@ -127,7 +127,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
         return [
             MemoryMeasurement(name: "rssBefore", value: full, unit: "of old limit"),
             MemoryMeasurement(name: "seconds", value: observed.reached ?? Self.watchSeconds, unit: "s"),
-            MemoryMeasurement(name: "rssAfter5s", value: Double(observed.afterFive) / Double(limit / 2), unit: "of new limit"),
+            MemoryMeasurement(name: "rssAfter5s", value: Double(observed.residentAfter5s) / Double(limit / 2), unit: "of new limit"),
         ]
     }
 }

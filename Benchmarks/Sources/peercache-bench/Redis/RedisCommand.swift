@@ -49,7 +49,7 @@ struct RedisCommand: AsyncParsableCommand {
             settings.secret = BenchPeer.randomSecret()
             let children = try RpcCluster.children(count, loops: loops, .redis, &settings)
             defer { for child in children { child.stop() } }
-            let ports = try children.map { child in PeerPort(port: try child.answer(Int.self), process: child) }
+            let ports = try children.map { child in PeerPort(port: try child.readResponse(Int.self), process: child) }
             try await Task.sleep(for: .seconds(2))  // Allow time for the peers to agree on the placement.
             let own = try RedisRun(ports, keys: keys, valueBytes: valueBytes)
             for round in 1...rounds {

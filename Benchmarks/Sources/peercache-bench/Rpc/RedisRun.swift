@@ -14,7 +14,7 @@ final class RedisRun: Baseline {
     private let valueBytes: Int
     /// The most recent requests per second for each command and client count. The next run uses this rate to convert its duration into a
     /// number of requests.
-    private var pace: [String: Double] = [:]
+    private var lastThroughput: [String: Double] = [:]
 
     /// Starts and fills the servers. Returns nil if the system is not installed.
     init?(_ system: System = .redis, keys: Int, valueBytes: Int, masters: Int = 1) throws {
@@ -86,14 +86,14 @@ final class RedisRun: Baseline {
     func run(_ command: [String], clients: Int, seconds: Double) throws -> LoadResult {
         let line = "\(command) \(clients)"
         let first = max(clients, min(clients == 1 ? 2_000 : 20_000, (64 << 20) / max(1, valueBytes)))
-        let rate = try pace[line] ?? benchmark(command, clients: clients, requests: first).throughput
+        let rate = try lastThroughput[line] ?? benchmark(command, clients: clients, requests: first).throughput
         let result = try benchmark(command, clients: clients, requests: max(clients, Int(rate * seconds)))
-        pace[line] = result.throughput
+        lastThroughput[line] = result.throughput
         return result
     }
 
     /// Starts a process that reads random keys until it is killed.
-    func endlessGets(clients: Int) throws -> ChildProcess {
+    func startBackgroundGets(clients: Int) throws -> ChildProcess {
         try ChildProcess(
             "\(system)-benchmark",
             ["-p", "\(servers[0].port)", "-t", "get", "-r", "\(keys)", "-c", "\(clients)", "-n", "1000000000", "--csv"])
@@ -118,7 +118,7 @@ final class RedisRun: Baseline {
         guard let csv = ChildProcess.output(of: "\(system)-benchmark", arguments + command), let result = Self.result(csv, requests) else {
             throw ValidationError("\(system)-benchmark failed, or did not print the columns rps, p50, p95 and p99")
         }
-        return try result.answered(by: processes, since: before)
+        return try result.withServerCPUTime(by: processes, since: before)
     }
 
     /// Parses the last line of the CSV output. Columns are looked up by name in the header, and latencies are given in milliseconds.

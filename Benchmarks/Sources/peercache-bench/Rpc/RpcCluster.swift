@@ -40,7 +40,7 @@ final class RpcCluster {
             ["rpc-peer", "--loops", "\(loops)", "--memory", "\(settings.memoryMegabytes)", "--kind", kind.rawValue]
         var children: [ChildProcess] = []
         for _ in 0..<count {
-            let child = try ChildProcess.another(arguments + settings.seeds.flatMap { ["--seed", $0] }, environment: environment)
+            let child = try ChildProcess.spawnSelf(arguments + settings.seeds.flatMap { ["--seed", $0] }, environment: environment)
             children.append(child)
             let address = try child.readLine()
             if settings.seeds.isEmpty { settings.seeds = [address] }
@@ -65,7 +65,7 @@ final class RpcCluster {
 
     /// Returns a load generator that calls from this process.
     func load(value: ByteBuffer, seconds: Double) -> RpcLoad {
-        RpcLoad(cache: cache, keys: keys, eventLoops: eventLoops, value: value, seconds: seconds, answering: processIdentifiers)
+        RpcLoad(cache: cache, keys: keys, eventLoops: eventLoops, value: value, seconds: seconds, serverProcesses: processIdentifiers)
     }
 
     func stop() async {

@@ -48,7 +48,7 @@ struct RpcCommand: AsyncParsableCommand {
             throw ValidationError(
                 "--rounds, --seconds, --loops, --others and --keys must be positive, and --value-bytes must not be negative")
         }
-        _ = try (positiveNumbers(callers, "--callers"), chosenOperations, chosenExecutors, chosenRivals)
+        _ = try (positiveNumbers(callers, "--callers"), chosenOperations, chosenExecutors, chosenSystems)
     }
 
     private var chosenOperations: [RpcLoad.Operation] {
@@ -59,7 +59,7 @@ struct RpcCommand: AsyncParsableCommand {
     }
 
     private enum System: String { case floor, redis, valkey, memcached, groupcache }
-    private var chosenRivals: [System] { get throws { against == "none" ? [] : try list(against, "--against", System.init) } }
+    private var chosenSystems: [System] { get throws { against == "none" ? [] : try list(against, "--against", System.init) } }
 
     private func start(_ system: System) throws -> (any Baseline)? {
         switch system {
@@ -73,7 +73,7 @@ struct RpcCommand: AsyncParsableCommand {
 
     func run() async throws {
         if let pin { try ChildProcess.pin(to: pin) }
-        let systems = try chosenRivals.compactMap(start)
+        let systems = try chosenSystems.compactMap(start)
         defer { for system in systems { system.stop() } }
         let waiting =
             try strict && systems.contains { $0.name(of: .set, callers: 1) == "redis SET" }

@@ -15,12 +15,12 @@ struct RpcLoad: Sendable {
     let value: ByteBuffer
     let seconds: Double
     /// The processes that own the keys, if their CPU time should be measured.
-    var answering: [Int32] = []
+    var serverProcesses: [Int32] = []
 
     func run(_ operation: Operation, callers: Int, on executor: Executor = .global, round: Int) async throws -> LoadResult {
-        let before = try Clock.processNanoseconds(of: answering)
+        let before = try Clock.processNanoseconds(of: serverProcesses)
         let result = try await timed(operation, callers: callers, on: executor, round: round).result
-        return try result.answered(by: answering, since: before)
+        return try result.withServerCPUTime(by: serverProcesses, since: before)
     }
 
     func timed(_ operation: Operation, callers: Int, on executor: Executor = .global, round: Int) async throws -> TimedLatencies {

@@ -10,7 +10,7 @@ final class RpcProgram: Baseline {
     private let callers: ChildProcess
     private let server: ServerProcess?
     private let peers: [ChildProcess]
-    private var answering: [Int32] { peers.map(\.processIdentifier) + (server.map { [$0.processIdentifier] } ?? []) }
+    private var serverProcesses: [Int32] { peers.map(\.processIdentifier) + (server.map { [$0.processIdentifier] } ?? []) }
 
     /// Starts the programs and waits until the keys are stored. Returns nil if the system is not installed or the program has not been
     /// built.
@@ -53,9 +53,9 @@ final class RpcProgram: Baseline {
     }
 
     func run(_ operation: RpcLoad.Operation, callers count: Int, seconds: Double) throws -> LoadResult {
-        let before = try Clock.processNanoseconds(of: answering)
+        let before = try Clock.processNanoseconds(of: serverProcesses)
         try callers.send("\(operation) \(count) \(seconds)")
-        let result = try callers.answer(LoadResult.self).answered(by: answering, since: before)
+        let result = try callers.readResponse(LoadResult.self).withServerCPUTime(by: serverProcesses, since: before)
         if operation == .remove {
             try callers.send("fill")
             _ = try callers.readLine()

@@ -43,11 +43,11 @@ struct ScrapeCommand: AsyncParsableCommand {
         try await Task.sleep(for: .seconds(3))
 
         var measurements = Measurements()
-        let idle = try await processor { try await Task.sleep(for: .seconds(5)) } / 5
+        let idle = try await cpuSeconds { try await Task.sleep(for: .seconds(5)) } / 5
         for path in ["/metrics", "/"] {
             var bytes = 0
             let startedAt = ContinuousClock.now
-            let used = try await processor {
+            let used = try await cpuSeconds {
                 for _ in 0..<requests {
                     let start = ContinuousClock.now
                     bytes = try await fetch(port, path)
@@ -65,7 +65,7 @@ struct ScrapeCommand: AsyncParsableCommand {
     }
 
     /// Returns the CPU time, in seconds, that the process used while `body` ran.
-    private func processor(_ body: () async throws -> Void) async throws -> Double {
+    private func cpuSeconds(_ body: () async throws -> Void) async throws -> Double {
         func now() -> Double {
             var time = timespec()
             clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)

@@ -103,13 +103,13 @@ struct SizeCommand: AsyncParsableCommand {
         let children = try RpcCluster.children(count, loops: 1, .fast, &settings)
         defer { for child in children { child.stop() } }
         try await Task.sleep(for: .seconds(5))  // Allow time for the cluster to form.
-        let begin = Clock.nanoseconds, before = try used(children)
+        let begin = Clock.nanoseconds, before = try cpuNanoseconds(children)
         try await Task.sleep(for: .seconds(idleSeconds))
         let elapsed = Double(Clock.nanoseconds - begin)
-        measurements.add("size.\(count).idle.cpu", 100 * Double(try used(children) - before) / elapsed / Double(count), "%")
+        measurements.add("size.\(count).idle.cpu", 100 * Double(try cpuNanoseconds(children) - before) / elapsed / Double(count), "%")
     }
 
-    private func used(_ children: [ChildProcess]) throws -> UInt64 {
+    private func cpuNanoseconds(_ children: [ChildProcess]) throws -> UInt64 {
         try Clock.processNanoseconds(of: children.map(\.processIdentifier))
     }
 }

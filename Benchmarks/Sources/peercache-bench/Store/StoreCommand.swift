@@ -57,7 +57,7 @@ struct StoreCommand: AsyncParsableCommand {
             for run in [ordinary, hostile] { try run.fill() }
             for _ in 1...options.rounds {
                 try await comparison.pair(
-                    "store.get.\(policy.rawValue).hostile", seconds: options.seconds, ours: { hostile.get(work: $0) },
+                    "store.get.\(policy.rawValue).hostile", seconds: options.seconds, subject: { hostile.get(work: $0) },
                     peer: ("ordinary", { ordinary.get(work: $0) }))
             }
         }

@@ -41,7 +41,7 @@ final class BaselineProgram {
     /// Runs an operation in the program and blocks until it reports the result.
     func run(_ operation: String, threads: Int, seconds: Double) throws -> ThreadResult {
         try process.send("\(operation) \(threads) \(seconds)")
-        let answer = try process.answer(Response.self)
+        let answer = try process.readResponse(Response.self)
         return ThreadResult(
             nanoseconds: answer.nanoseconds, used: answer.used, operations: answer.operations, misses: answer.misses)
     }

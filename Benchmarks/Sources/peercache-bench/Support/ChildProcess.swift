@@ -32,7 +32,7 @@ final class ChildProcess {
     }
 
     /// Blocks until the process prints a line, and decodes that line as JSON.
-    func answer<Answer: Decodable>(_ type: Answer.Type) throws -> Answer {
+    func readResponse<Answer: Decodable>(_ type: Answer.Type) throws -> Answer {
         try JSONDecoder().decode(type, from: Data(readLine().utf8))
     }
 
@@ -87,7 +87,7 @@ final class ChildProcess {
 
 extension ChildProcess {
     /// Starts another instance of this executable.
-    static func another(_ arguments: [String], environment: [String: String] = [:]) throws -> ChildProcess {
+    static func spawnSelf(_ arguments: [String], environment: [String: String] = [:]) throws -> ChildProcess {
         try ChildProcess(Bundle.main.executablePath ?? CommandLine.arguments[0], arguments, environment: environment)
     }
 

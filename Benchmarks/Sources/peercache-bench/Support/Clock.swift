@@ -10,7 +10,7 @@ enum Clock {
     static var nanoseconds: UInt64 { read(CLOCK_MONOTONIC) }
 
     /// The CPU time that the calling thread has used.
-    static var usedNanoseconds: UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
+    static var threadCPUNanoseconds: UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
 
     /// Returns the total CPU time that all threads of the given processes have used.
     static func processNanoseconds(of processes: [Int32]) throws -> UInt64 {

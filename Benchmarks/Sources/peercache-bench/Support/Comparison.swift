@@ -59,10 +59,10 @@ struct ComparisonOptions: ParsableArguments {
 /// Runs PeerCache and the other systems alternately and collects their measurements.
 struct Comparison {
     private(set) var measurements = Measurements()
-    private let countsUsed: Bool
-    private var quiet = InterferenceMonitor()
+    private let usesCPUTime: Bool
+    private var interference = InterferenceMonitor()
 
-    init(_ options: ComparisonOptions) { countsUsed = options.cpuTime }
+    init(_ options: ComparisonOptions) { usesCPUTime = options.cpuTime }
 
     /// Runs one round of each system and records the nanoseconds per operation and thread.
     /// - Parameter others: The other systems, each with its own name for the operation.
@@ -70,34 +70,34 @@ struct Comparison {
     @discardableResult
     mutating func runRound(
         _ metric: String, threads: Int, seconds: Double, others: [(program: BaselineProgram, operation: String)],
-        ours: (Int) async -> ThreadResult
+        subject: (Int) async -> ThreadResult
     ) async throws -> Double {
-        let attempts = countsUsed ? 1 : 4
-        let own = await quiet.measure(attempts: attempts) { await ours(threads) }
+        let attempts = usesCPUTime ? 1 : 4
+        let own = await interference.measure(attempts: attempts) { await subject(threads) }
         guard own.misses == 0 else { throw ValidationError("\(metric): \(own.misses) of \(own.operations) operations missed") }
         let name = "\(metric).threads\(threads)"
-        if others.isEmpty { measurements.add(name, own.mean(ofUsed: countsUsed), "ns") }
+        if others.isEmpty { measurements.add(name, own.mean(ofCPUTime: usesCPUTime), "ns") }
         for (program, operation) in others {
-            let baseline = try await quiet.measure(process: program.processIdentifier, attempts: attempts) {
+            let baseline = try await interference.measure(process: program.processIdentifier, attempts: attempts) {
                 try program.run(operation, threads: threads, seconds: seconds)
             }
             let misses = Double(baseline.misses) / Double(max(1, baseline.operations))
             if misses > 0.001 { Report.progress("\(program.system.rawValue) missed \(misses * 100) % of its \(operation)s") }
             measurements.add(
-                name, own.mean(ofUsed: countsUsed), "ns", peer: (program.name(of: operation), baseline.mean(ofUsed: countsUsed)))
+                name, own.mean(ofCPUTime: usesCPUTime), "ns", peer: (program.name(of: operation), baseline.mean(ofCPUTime: usesCPUTime)))
         }
-        return own.mean(ofUsed: countsUsed)
+        return own.mean(ofCPUTime: usesCPUTime)
     }
 
     /// Runs one round of each of two PeerCache variants on a single thread.
     mutating func pair(
-        _ metric: String, seconds: Double, ours: @escaping @Sendable (Int) -> (operations: Int, misses: Int),
+        _ metric: String, seconds: Double, subject: @escaping @Sendable (Int) -> (operations: Int, misses: Int),
         peer: (name: String, batch: @Sendable (Int) -> (operations: Int, misses: Int))
     ) async throws {
-        let one = await quiet.measure(attempts: 4) { await PinnedThreads.run(1, seconds: seconds, batch: ours) }
-        let other = await quiet.measure(attempts: 4) { await PinnedThreads.run(1, seconds: seconds, batch: peer.batch) }
+        let one = await interference.measure(attempts: 4) { await PinnedThreads.run(1, seconds: seconds, batch: subject) }
+        let other = await interference.measure(attempts: 4) { await PinnedThreads.run(1, seconds: seconds, batch: peer.batch) }
         guard one.misses + other.misses == 0 else { throw ValidationError("\(metric): \(one.misses + other.misses) keys were not found") }
-        measurements.add(metric, one.mean(ofUsed: countsUsed), "ns", peer: (peer.name, other.mean(ofUsed: countsUsed)))
+        measurements.add(metric, one.mean(ofCPUTime: usesCPUTime), "ns", peer: (peer.name, other.mean(ofCPUTime: usesCPUTime)))
     }
 
     /// Records the multi-threaded throughput relative to the single-threaded throughput.
@@ -109,7 +109,7 @@ struct Comparison {
     }
 
     mutating func report(asJSON: Bool) {
-        quiet.report(into: &measurements)
+        interference.report(into: &measurements)
         Report.write(measurements, asJSON: asJSON)
     }
 }

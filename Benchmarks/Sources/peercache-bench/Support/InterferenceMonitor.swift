@@ -3,7 +3,7 @@ import Foundation
 /// Detects whether other processes interfered with a measurement, and repeats the measurement if they did.
 struct InterferenceMonitor {
     /// The CPU use of other processes, in cores, up to which a measurement is accepted.
-    static let othersMax = 0.1
+    static let otherCoresMax = 0.1
 
     /// The CPU use of other processes, in cores, during each accepted measurement.
     private(set) var others: [Double] = []
@@ -19,7 +19,7 @@ struct InterferenceMonitor {
             let result = try await body()
             let others = before.others(until: CPUTime(process))
             if others < best?.others ?? .infinity || best == nil { best = (result, others) }
-            if others <= Self.othersMax { break }
+            if others <= Self.otherCoresMax { break }
         }
         guard let best else { return try await body() }
         others.append(best.others)
@@ -43,8 +43,8 @@ private struct CPUTime {
         let line = Self.text("/proc/stat").prefix { $0 != "\n" }
         let times = line.split(separator: " ").dropFirst().prefix(8).map { Int($0) ?? 0 }
         for (index, time) in times.enumerated() where index != 3 && index != 4 { all += time }
-        own = Self.used("self")
-        if let process { own += Self.used("\(process)") }
+        own = Self.cpuTicks("self")
+        if let process { own += Self.cpuTicks("\(process)") }
     }
 
     /// Returns the average number of cores that other processes used between this snapshot and `end`.
@@ -53,7 +53,7 @@ private struct CPUTime {
         return max(0, Double((end.all - all) - (end.own - own)) / Double(sysconf(Int32(_SC_CLK_TCK))) / seconds)
     }
 
-    private static func used(_ process: String) -> Int {
+    private static func cpuTicks(_ process: String) -> Int {
         // Skip past the parenthesized process name, which may contain any character.
         let fields = text("/proc/\(process)/stat").split(separator: ")").last?.split(separator: " ") ?? []
         return fields.count > 12 ? (Int(fields[11]) ?? 0) + (Int(fields[12]) ?? 0) : 0

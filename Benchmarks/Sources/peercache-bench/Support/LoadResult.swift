@@ -13,7 +13,7 @@ struct LoadResult: Sendable, Decodable {
     var answering: Double?
 
     /// Returns a copy that includes the servers' CPU time per operation. `before` is their CPU time in nanoseconds at the start of the run.
-    func answered(by processes: [Int32], since before: UInt64) throws -> LoadResult {
+    func withServerCPUTime(by processes: [Int32], since before: UInt64) throws -> LoadResult {
         var result = self
         if !processes.isEmpty, operations > 0 {
             result.answering = Double(try Clock.processNanoseconds(of: processes) - before) / 1000 / Double(operations)

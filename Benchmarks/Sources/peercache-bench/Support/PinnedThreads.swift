@@ -12,8 +12,8 @@ struct ThreadResult {
     /// The number of operations that did not find their key.
     var misses = 0
 
-    /// Returns the mean over all threads of the CPU time if `ofUsed` is true, or of the elapsed time otherwise.
-    func mean(ofUsed: Bool) -> Double { (ofUsed ? used : nanoseconds).reduce(0, +) / Double(max(1, nanoseconds.count)) }
+    /// Returns the mean over all threads of the CPU time if `ofCPUTime` is true, or of the elapsed time otherwise.
+    func mean(ofCPUTime: Bool) -> Double { (ofCPUTime ? used : nanoseconds).reduce(0, +) / Double(max(1, nanoseconds.count)) }
 }
 
 /// Runs a benchmark loop for a fixed time on several threads, each pinned to its own core.
@@ -29,7 +29,7 @@ enum PinnedThreads {
                 Thread.detachNewThread {
                     _ = peercache_bench_pin(Int32(core(of: thread)))
                     barrier.arrive()
-                    let beginUsed = Clock.usedNanoseconds, begin = Clock.nanoseconds, end = begin + UInt64(seconds * 1e9)
+                    let beginUsed = Clock.threadCPUNanoseconds, begin = Clock.nanoseconds, end = begin + UInt64(seconds * 1e9)
                     var now = begin, operations = 0, misses = 0
                     while now < end {
                         let done = batch(thread)
@@ -37,7 +37,7 @@ enum PinnedThreads {
                         misses += done.misses
                         now = Clock.nanoseconds
                     }
-                    let used = Clock.usedNanoseconds - beginUsed
+                    let used = Clock.threadCPUNanoseconds - beginUsed
                     if let result = barrier.leave(thread, now - begin, used, operations, misses) {
                         continuation.resume(returning: result)
                     }

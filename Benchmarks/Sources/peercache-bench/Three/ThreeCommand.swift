@@ -108,7 +108,7 @@ struct ThreeCommand: AsyncParsableCommand {
         }
         var all: TimedLatencies?
         for child in children {
-            let latencies = try child.answer(TimedLatencies.self)
+            let latencies = try child.readResponse(TimedLatencies.self)
             if all == nil { all = latencies } else { all?.add(latencies) }
         }
         guard let all else { throw ValidationError("no process responded") }

@@ -97,7 +97,7 @@ struct ValuesCommand: AsyncParsableCommand {
 
     private func measureRedisUnderLoad(_ redis: RedisRun) throws -> LoadResult {
         try redis.set("small", bytes: Self.small)
-        let backgroundLoad = try redis.endlessGets(clients: besides)
+        let backgroundLoad = try redis.startBackgroundGets(clients: besides)
         defer { backgroundLoad.kill() }
         let result = try redis.run(["GET", "small"], clients: 1, seconds: seconds)
         guard backgroundLoad.isRunning else { throw ValidationError("the redis-benchmark that gets large values exited too early") }

@@ -30,7 +30,7 @@ enum FuzzTarget: UInt8, CaseIterable {
     /// Decodes arbitrary bytes, and checks that memory is bounded, limits are enforced, and accepted messages survive a round trip.
     private static func frame(_ payload: [UInt8]) {
         let result = SampleFrame.decode(payload, with: decoder)
-        require(decoder.arenaBytesTaken <= WireDecoder.arenaCap(frameBytes: payload.count), "arena")
+        require(decoder.arenaBytesAllocated <= WireDecoder.arenaCap(frameBytes: payload.count), "arena")
         guard case .success(let messages) = result else { return }
         for message in messages {
             switch message {
@@ -157,7 +157,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         case .request(let request): request.withWire { outbound.append($0) }
         case .response(let response): response.withWire { outbound.append($0) }
         case .gossip(let gossip): outbound.append(gossip)
-        case .taken(let chunks): outbound.append(takenChunks: chunks)
+        case .taken(let chunks): outbound.append(acknowledgedChunks: chunks)
         case .cancel(let id): outbound.append(cancel: id)
         case .chunk(let id, let isResponse, let bytes):
             bytes.withUnsafeBytes { outbound.append(chunk: $0, id: id, isResponse: isResponse) }

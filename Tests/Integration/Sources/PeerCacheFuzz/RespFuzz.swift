@@ -26,7 +26,7 @@ enum RespFuzz {
             do throws(ProtocolError) {
                 while try parser.next(&input) {
                     let command = parser.command
-                    if let problem = command.problem { found.append(Array("\(problem)".utf8)) }
+                    if let problem = command.discardReason { found.append(Array("\(problem)".utf8)) }
                     require(command.count <= stream.count, "more arguments than bytes")
                     for index in 0..<command.count {
                         found.append(command.isDiscarded(index) ? Array("\(command.byteCount(index))".utf8) : command.array(index))

@@ -11,7 +11,7 @@ struct SlotsFuzz {
     private static let start: UInt64 = 1_700_000_000_000
     /// The slots in which the test keys are stored. Messages also name other, empty slots.
     private static let slots = (0..<4).compactMap { Slot(index: $0) }
-    private static let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2)
+    private static let scheme = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)
     private static let storeBytes = 2 << 20
 
     /// The initial state is built once and copied for each input, because applying a placement takes milliseconds.
@@ -34,8 +34,8 @@ struct SlotsFuzz {
         var configuration = VoterConfiguration(minimumPeers: 2)
         configuration.voterWaitTime = .zero
         replica = ReplicaMachine(me: Self.peers[0])
-        voter = VoterMachine(configuration, scheme: scheme, me: Self.peers[0])
-        handle(ReplicaMachine.Input.authority(.held))
+        voter = VoterMachine(configuration, quorumSizes: scheme, me: Self.peers[0])
+        handle(ReplicaMachine.Input.leaseStatus(.held))
         try changePlacement(0)
     }
 
@@ -248,9 +248,9 @@ struct SlotsFuzz {
             }
             let voters = random.next() % 8 == 0 ? drawn : Set(drawn).sorted()  // Sort the set, because its order is not deterministic.
             let list = VoterList(
-                voters: voters, since: random.next() % 4, adoptedAt: random.next(), voted: drawPlacements(&random),
+                voters: voters, since: random.next() % 4, adoptedAt: random.next(), votedPlacements: drawPlacements(&random),
                 votedAt: (0..<random.next() % 4).map { _ in random.next() % 4 },
-                closers: drawPlacements(&random))
+                closingPlacements: drawPlacements(&random))
             return OpenList(list: list, slots: drawSlots(&random).slots)
         }
     }
@@ -289,7 +289,7 @@ struct SlotsFuzz {
         var context: BatchContext {
             BatchContext(
                 cache: { $0.elementsEqual(Self.name) ? cache : nil }, isReplica: { slots.contains($1) }, hash: { Self.hash($1) },
-                accepts: { Self.accepts($0) }, now: now, dropsUnknown: true)
+                accepts: { Self.accepts($0) }, now: now, evictsUnknownCaches: true)
         }
 
         func write(_ random: inout FuzzRandom) {
@@ -299,7 +299,7 @@ struct SlotsFuzz {
             switch random.next() % 4 {
             case 0:
                 let keep = Tick(milliseconds: start + 100_000)
-                key.withUnsafeBytes { _ = store.applyTombstone(id, $0.bytes, stamp: stamp, keep: keep, now: now) }
+                key.withUnsafeBytes { _ = store.applyTombstone(id, $0.bytes, stamp: stamp, keepUntil: keep, now: now) }
             case 1: store.raiseWatermark(of: id.bucket, to: stamp)
             default:
                 let value = [UInt8](repeating: 1, count: Int(random.next() % 20_000))
@@ -312,7 +312,7 @@ struct SlotsFuzz {
         }
 
         func check() {
-            require(store.memory.counted <= storeBytes, "\(store.memory.counted) bytes are in use")
+            require(store.memory.usedBytes <= storeBytes, "\(store.memory.usedBytes) bytes are in use")
             for slot in slots {
                 for bucket in BucketIndex.all(of: slot) {
                     require(Self.accepts(store.watermark(of: bucket)), "an eviction watermark is in the future")

@@ -2,7 +2,7 @@ package import PeerCacheCore
 
 /// The quorum sizes of a strict cache: N voters, of which R serve a read and W store a write. Because R + W > N, every read reaches a voter
 /// that has the last completed write. See Gifford, "Weighted Voting for Replicated Data", 1979.
-package struct QuorumScheme: Hashable, Comparable, Sendable {
+package struct QuorumSizes: Hashable, Comparable, Sendable {
     package var copies: Int
     package var readFrom: Int
     package var ackedBy: Int
@@ -34,7 +34,7 @@ package struct QuorumScheme: Hashable, Comparable, Sendable {
         self.init(copies: Int(code & 15), readFrom: Int(code >> 4 & 15), ackedBy: Int(code >> 8))
     }
 
-    package static func < (left: QuorumScheme, right: QuorumScheme) -> Bool {
+    package static func < (left: QuorumSizes, right: QuorumSizes) -> Bool {
         (left.copies, left.readFrom, left.ackedBy) < (right.copies, right.readFrom, right.ackedBy)
     }
 }
@@ -50,29 +50,34 @@ package struct VoterList: Hashable, Sendable {
     /// this time, it no longer has its data from this list.
     package var adoptedAt: UInt64
     /// The digests of the placements with these voters under which the reporter voted, oldest first.
-    package var voted: [UInt64]
-    /// The clock reading of the reporter's last vote on any slot under each placement in `voted`. Zero means unknown.
+    package var votedPlacements: [UInt64]
+    /// The clock reading of the reporter's last vote on any slot under each placement in `votedPlacements`. Zero means unknown.
     package var votedAt: [UInt64]
     /// The clock reading that orders this list relative to votes: a vote with a later reading was cast after this list. It is the maximum,
     /// over all reporters, of three times: adopting a placement with these voters, last voting under it, and any earlier vote that its
     /// potential voters reported. Zero means that some reporter did not send a reading.
     package var since: UInt64
     /// The placements under which a peer voted after sealing enough of `voters`. This list is closed once enough peers vote under them.
-    package var closers: [UInt64]
+    package var closingPlacements: [UInt64]
 
     package init(
-        voters: [PeerID], since: UInt64 = 0, adoptedAt: UInt64 = 0, voted: [UInt64] = [], votedAt: [UInt64] = [], closers: [UInt64] = []
+        voters: [PeerID], since: UInt64 = 0, adoptedAt: UInt64 = 0, votedPlacements: [UInt64] = [], votedAt: [UInt64] = [],
+        closingPlacements: [UInt64] = []
     ) {
         self.voters = voters.sorted()
         votersSum = voters.reduce(0) { $0 &+ $1.low }
-        (self.since, self.adoptedAt, self.voted, self.votedAt, self.closers) = (since, adoptedAt, voted, votedAt, closers)
+        (self.since, self.adoptedAt, self.votedPlacements, self.votedAt, self.closingPlacements) = (
+            since, adoptedAt, votedPlacements, votedAt, closingPlacements
+        )
     }
 
     /// A checksum of the voters that is cheaper to hash than the array. Different sets of voters rarely share it.
     let votersSum: UInt64
 
     /// A cheap hash, because a membership change groups hundreds of thousands of lists.
-    var fingerprint: UInt64 { ((votersSum &* 31 &+ since) &* 31 &+ adoptedAt) &* 31 &+ (closers.last ?? 0) &+ (votedAt.last ?? 0) }
+    var fingerprint: UInt64 {
+        ((votersSum &* 31 &+ since) &* 31 &+ adoptedAt) &* 31 &+ (closingPlacements.last ?? 0) &+ (votedAt.last ?? 0)
+    }
 
     package func hash(into hasher: inout Hasher) { hasher.combine(fingerprint) }
 
@@ -96,20 +101,20 @@ package struct OpenLists: Hashable, Sendable {
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
             // Copying the list lets all of its slots share the same arrays, so later comparisons are cheap.
             var received = list
-            (received.adoptedAt, received.voted, received.votedAt) = (0, [], [])
+            (received.adoptedAt, received.votedPlacements, received.votedAt) = (0, [], [])
             lists.append(received)
             return true
         }
         lists[position].merge(since: list.since)
-        if lists[position].closers.isEmpty { return false }
-        let known = lists[position].closers
-        if known == list.closers, known.count <= VoterList.placementsMax { return false }
+        if lists[position].closingPlacements.isEmpty { return false }
+        let known = lists[position].closingPlacements
+        if known == list.closingPlacements, known.count <= VoterList.placementsMax { return false }
         var closers: [UInt64] = []
-        if !list.closers.isEmpty {
-            closers = known + list.closers.filter { !known.contains($0) }
+        if !list.closingPlacements.isEmpty {
+            closers = known + list.closingPlacements.filter { !known.contains($0) }
             if closers.count > VoterList.placementsMax { closers = [] }
         }
-        lists[position].closers = closers
+        lists[position].closingPlacements = closers
         return closers != known
     }
 
@@ -124,14 +129,14 @@ package struct OpenLists: Hashable, Sendable {
         var list = self[voters.sorted()] ?? VoterList(voters: voters, since: since)
         list.merge(since: since)
         list.adoptedAt = entered
-        list.closers = []
+        list.closingPlacements = []
         if let votedAt {
             // A digest can recur once departed members have been purged. Listing it twice would count this peer as two voters.
-            if let position = list.voted.firstIndex(of: placement) {
-                list.voted.remove(at: position)
+            if let position = list.votedPlacements.firstIndex(of: placement) {
+                list.votedPlacements.remove(at: position)
                 list.votedAt.remove(at: position)
             }
-            list.voted = (list.voted + [placement]).suffix(VoterList.placementsMax)
+            list.votedPlacements = (list.votedPlacements + [placement]).suffix(VoterList.placementsMax)
             list.votedAt = (list.votedAt + [votedAt]).suffix(VoterList.placementsMax)
         }
         lists.removeAll { $0.voters == list.voters }
@@ -139,10 +144,10 @@ package struct OpenLists: Hashable, Sendable {
     }
 
     /// Removes the lists in which this peer did not vote.
-    mutating func dropUnvoted() { lists.removeAll { $0.voted.isEmpty } }
+    mutating func dropUnvoted() { lists.removeAll { $0.votedPlacements.isEmpty } }
 
     /// Records that this peer voted under the `closers` placements, after enough voters had left these lists.
     mutating func close(by closers: [UInt64]) {
-        for position in lists.indices { lists[position].closers = closers }
+        for position in lists.indices { lists[position].closingPlacements = closers }
     }
 }

@@ -8,7 +8,7 @@ import PeerCacheTransport
 import Testing
 
 /// Runs one transport on a loopback port for a test, insecure by default and with no cache behind it.
-final class TransportBench: Sendable {
+final class TransportFixture: Sendable {
     static let id = PeerID(high: 0xE0, low: 0xE1)
     let transport: PeerTransport
     let handler = RequestCounter()
@@ -20,7 +20,7 @@ final class TransportBench: Sendable {
     private let running: Task<Void, Never>
 
     init(
-        _ id: PeerID = TransportBench.id, clock: ClusterClock = ClusterClock(),
+        _ id: PeerID = TransportFixture.id, clock: ClusterClock = ClusterClock(),
         configure: (inout TransportConfiguration) -> Void = { _ in }, onEvent: @escaping @Sendable (MembershipEvent) -> Void = { _ in }
     ) async throws {
         var configuration = TransportConfiguration(
@@ -42,7 +42,7 @@ final class TransportBench: Sendable {
                 heard.append(event)
                 onEvent(event)
             },
-            onEvidence: { reported.append($1) })
+            onOutcome: { reported.append($1) })
         self.transport = transport
         address = try await transport.start()
         running = Task { await transport.run() }
@@ -86,9 +86,9 @@ final class TransportBench: Sendable {
     }
 
     static func run(
-        limits: (inout ConnectionLimits) -> Void = { _ in }, _ body: (TransportBench) async throws -> Void
+        limits: (inout ConnectionLimits) -> Void = { _ in }, _ body: (TransportFixture) async throws -> Void
     ) async throws {
-        let bench = try await TransportBench { limits(&$0.limits) }
+        let bench = try await TransportFixture { limits(&$0.limits) }
         do { try await body(bench) } catch {
             await bench.stop()
             throw error

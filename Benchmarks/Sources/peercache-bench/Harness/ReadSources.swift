@@ -1,7 +1,7 @@
 import PeerCache
 
 /// A snapshot of the read counts of the calling peers, broken down by where each read was served.
-struct ReadShares {
+struct ReadSources {
     private var near: UInt64 = 0, own: UInt64 = 0, peer: UInt64 = 0, absent: UInt64 = 0
 
     init(_ peers: [BenchPeer]) {
@@ -15,7 +15,7 @@ struct ReadShares {
     }
 
     /// Adds to the measurements what percentage of the reads since `before` was served from each place.
-    func add(since before: ReadShares, _ name: String, into measurements: inout Measurements) {
+    func add(since before: ReadSources, _ name: String, into measurements: inout Measurements) {
         let parts: [(String, UInt64)] = [
             ("near", near - before.near), ("ownStore", own - before.own), ("peer", peer - before.peer),
             ("loader", absent - before.absent),

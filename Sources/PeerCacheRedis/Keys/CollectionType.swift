@@ -2,7 +2,7 @@ internal import NIOCore
 
 /// The Redis collection types and their encoding. A collection is stored as one cache value, because caching libraries usually write all of
 /// it at once. The value consists of a type marker followed by the elements, each with a four-byte length prefix.
-enum CollectionValue: String, CaseIterable {
+enum CollectionType: String, CaseIterable {
     case hash = "PeerCacheHash1"
     case list = "PeerCacheList1"
     case set = "PeerCacheSet01"
@@ -26,7 +26,7 @@ enum CollectionValue: String, CaseIterable {
     }
 
     /// Returns the type name that `TYPE` reports for the value.
-    static func type(of value: ByteBuffer) -> String { CollectionValue(of: value).map { "\($0)" } ?? "string" }
+    static func type(of value: ByteBuffer) -> String { CollectionType(of: value).map { "\($0)" } ?? "string" }
 
     /// Decodes the elements of a collection. A missing value has no elements.
     func elements(of value: ByteBuffer?) throws(CommandError) -> [ByteBuffer] {

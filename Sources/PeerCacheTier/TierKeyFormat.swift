@@ -1,5 +1,5 @@
 /// Builds one cache's keys in the tier. An entry's key is `peercache:1:CLUSTER:CACHE:KEY`, and the watermark's key omits `:KEY`.
-package struct TierNames: Sendable {
+package struct TierKeyFormat: Sendable {
     package let watermarkKey: [UInt8]
 
     package init(cluster: String, cache: String) {
