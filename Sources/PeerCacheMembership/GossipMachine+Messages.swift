@@ -76,11 +76,15 @@ extension GossipMachine {
 
     /// Starts a full sync once received placement digests have differed from ours for a second, which is too long for updates in flight.
     private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
-        guard remote != digest else { return placementDiffersSince = nil }
-        guard let since = placementDiffersSince else { return placementDiffersSince = now }
-        if now - since < Self.placementSyncInterval { return }
-        placementDiffersSince = now
-        sendDigest(to: peer)
+        if remote == digest {
+            placementDiffersSince = nil
+        } else if let since = placementDiffersSince {
+            if now - since < Self.placementSyncInterval { return }
+            placementDiffersSince = now
+            sendDigest(to: peer)
+        } else {
+            placementDiffersSince = now
+        }
     }
 
     // MARK: Updates about this peer

@@ -131,7 +131,7 @@ struct NearTable {
         return false
     }
 
-    /// Points a record's index slot from `position` to the new position `newPosition`, or empties the slot if `newPosition` is `nil`.
+    /// Points a record's index slot from `position` to `newPosition`, or empties the slot if `newPosition` is `nil`.
     func redirect(_ tag: UInt32, from position: Int, to newPosition: Int?) {
         let wanted = Self.slot(tag, position)
         var at = Int(tag) & mask

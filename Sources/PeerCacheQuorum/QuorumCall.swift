@@ -63,7 +63,7 @@ final class QuorumCall: Sendable {
         }
     }
 
-    private var stamp: Stamp? { if case .write(let write, _) = state.withLock({ $0.work }) { write.stamp } else { nil } }
+    private var stamp: Stamp? { state.withLock { if case .write(let write, _) = $0.work { write.stamp } else { nil } } }
 
     private var isRead: Bool { state.withLock { if case .read = $0.work { true } else { false } } }
 

@@ -107,7 +107,7 @@ package struct QuorumRead: Sendable {
     }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func queryRemainingVoters() -> [Int] { voters.replaceFirst(.max, .idle, with: .queried) }
+    package mutating func queryRemainingVoters() -> [Int] { voters.replaceMatches(of: .idle, with: .queried) }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
@@ -156,7 +156,7 @@ package struct QuorumRead: Sendable {
     private mutating func queryMore(_ count: Int, otherwise: Step) -> Step {
         let waiting = voters.count { $0 == .queried }
         if waiting >= count { return .wait }
-        let more = voters.replaceFirst(count - waiting, .idle, with: .queried)
+        let more = voters.replaceMatches(of: .idle, with: .queried, limit: count - waiting)
         if more.isEmpty { return waiting > 0 ? .wait : otherwise }
         return .query(more)
     }
@@ -164,7 +164,7 @@ package struct QuorumRead: Sendable {
 
 extension Array where Element: Equatable {
     /// Replaces up to `limit` occurrences of `old`, and returns their positions.
-    mutating func replaceFirst(_ limit: Int, _ old: Element, with new: Element) -> [Int] {
+    mutating func replaceMatches(of old: Element, with new: Element, limit: Int = .max) -> [Int] {
         var positions: [Int] = []
         for position in indices where positions.count < limit && self[position] == old {
             self[position] = new

@@ -65,7 +65,7 @@ package struct QuorumWrite: Sendable {
     private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func queryRemainingVoters() -> [Int] { stamp == nil ? voters.replaceFirst(.max, .idle, with: .queried) : [] }
+    package mutating func queryRemainingVoters() -> [Int] { stamp == nil ? voters.replaceMatches(of: .idle, with: .queried) : [] }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
@@ -84,7 +84,7 @@ package struct QuorumWrite: Sendable {
         if responseCount >= quorumSizes.readFrom { return .makeStamp(above: highest) }
         let waiting = voters.count { $0 == .queried }
         if responseCount + waiting >= quorumSizes.readFrom { return .wait }
-        let more = voters.replaceFirst(quorumSizes.readFrom - responseCount - waiting, .idle, with: .queried)
+        let more = voters.replaceMatches(of: .idle, with: .queried, limit: quorumSizes.readFrom - responseCount - waiting)
         if more.isEmpty { return waiting > 0 ? .wait : .noQuorum }
         return .query(more)
     }

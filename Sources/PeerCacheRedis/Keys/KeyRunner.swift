@@ -227,8 +227,15 @@ struct KeyRunner: Sendable {
     }
 
     private func change(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        // The steps are grouped by key, and the groups start in the order of their first steps.
-        let groups: [[Int]] = Dictionary(grouping: pending, by: { steps[$0].key }).values.sorted { $0[0] < $1[0] }
+        var groupIndices: [[UInt8]: Int] = [:], groups: [[Int]] = []
+        for index in pending {
+            let groupIndex = groupIndices[steps[index].key, default: groups.count]
+            if groupIndex == groups.count {
+                groupIndices[steps[index].key] = groupIndex
+                groups.append([])
+            }
+            groups[groupIndex].append(index)
+        }
         let totalBytes = ReplyBytes()
         await withTaskGroup(of: ([Int], [Reply]).self) { tasks in
             var waiting = groups[...]

@@ -82,7 +82,16 @@ package struct RequestTable<Waiter> {
     }
 
     /// Removes and returns all waiters when the connection closes.
-    package mutating func takeAll() -> [Waiter] { takeExpired(nowNanoseconds: .max, sentBefore: .max).map { $0.waiter } }
+    package mutating func takeAll() -> [Waiter] {
+        var all: [Waiter] = []
+        for index in entries.indices {
+            if case .waiting(let waiter) = entries[index].state {
+                all.append(waiter)
+                release(index)
+            }
+        }
+        return all
+    }
 
     private mutating func release(_ index: Int) {
         entries[index].generation = entries[index].generation == .max ? 1 : entries[index].generation + 1
