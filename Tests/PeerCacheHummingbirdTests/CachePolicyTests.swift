@@ -97,7 +97,7 @@ import PeerCacheTestTraits
                 try ValueCodec.cachedResponse.decode(try #require(bytes.getSlice(at: 0, length: count)))
             }
         }
-        let variants = Variants(names: [.accept, .cookie])
+        let variants = Variants(headerNames: [.accept, .cookie])
         guard case .varies(let other) = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.varies(variants))) else {
             throw MalformedResponseError()
         }

@@ -21,7 +21,7 @@ import PeerCacheTestTraits
             (
                 "-key",
                 page.key(
-                    KeyLookupForm(cache: "users", form: .integer, key: "4711"), caches: ["products", "users"],
+                    KeyLookupForm(cache: "users", format: .integer, key: "4711"), caches: ["products", "users"],
                     .success(Self.keyReport(fixture)))
             ),
         ]
@@ -227,14 +227,14 @@ import PeerCacheTestTraits
     }
 
     @Test func keysAreParsedInTheSelectedFormat() {
-        #expect(KeyLookupForm(form: .text, key: "é").bytes == [0xC3, 0xA9])
-        #expect(KeyLookupForm(form: .integer, key: " -2 ").bytes == (-2).keyBytes)
-        #expect(KeyLookupForm(form: .integer, key: "18446744073709551615").bytes == UInt64.max.keyBytes)
+        #expect(KeyLookupForm(format: .text, key: "é").bytes == [0xC3, 0xA9])
+        #expect(KeyLookupForm(format: .integer, key: " -2 ").bytes == (-2).keyBytes)
+        #expect(KeyLookupForm(format: .integer, key: "18446744073709551615").bytes == UInt64.max.keyBytes)
         let uuid = UUID()
-        #expect(KeyLookupForm(form: .uuid, key: uuid.uuidString).bytes == uuid.keyBytes)
-        #expect(KeyLookupForm(form: .hexadecimal, key: "0x00 fF").bytes == [0, 255])
-        for wrong in ["0xf", "+f", "zz", "é1"] { #expect(KeyLookupForm(form: .hexadecimal, key: wrong).bytes == nil) }
-        #expect(KeyLookupForm(form: .integer, key: "1.5").bytes == nil && KeyLookupForm(form: .uuid, key: "1").bytes == nil)
+        #expect(KeyLookupForm(format: .uuid, key: uuid.uuidString).bytes == uuid.keyBytes)
+        #expect(KeyLookupForm(format: .hexadecimal, key: "0x00 fF").bytes == [0, 255])
+        for wrong in ["0xf", "+f", "zz", "é1"] { #expect(KeyLookupForm(format: .hexadecimal, key: wrong).bytes == nil) }
+        #expect(KeyLookupForm(format: .integer, key: "1.5").bytes == nil && KeyLookupForm(format: .uuid, key: "1").bytes == nil)
     }
 
     @Test func numbersAreFormattedWithAtMostThreeDigits() {

@@ -29,7 +29,7 @@ package struct ScriptedQuorum {
 
     /// - Parameter offsets: How far each peer's wall clock is ahead, in milliseconds. One peer is created per element.
     package init(
-        offsets: [UInt64], keys: Int = 1, quorumSizes scheme: QuorumSizes = .majorityOfThree, minimumPeers: Int? = nil,
+        offsets: [UInt64], keys: Int = 1, quorumSizes: QuorumSizes = .majorityOfThree, minimumPeers: Int? = nil,
         mutant: QuorumScenario.Mutant? = nil
     ) throws {
         var scenario = QuorumScenario(seed: 1, profile: .plain, mutant: mutant)
@@ -40,7 +40,7 @@ package struct ScriptedQuorum {
     }
 
     /// Creates `count` peers with synchronized clocks.
-    package init(peers count: Int, keys: Int = 1, quorumSizes scheme: QuorumSizes = .majorityOfThree, mutant: QuorumScenario.Mutant? = nil)
+    package init(peers count: Int, keys: Int = 1, quorumSizes: QuorumSizes = .majorityOfThree, mutant: QuorumScenario.Mutant? = nil)
         throws
     {
         try self.init(offsets: Array(repeating: 0, count: count), keys: keys, quorumSizes: quorumSizes, mutant: mutant)

@@ -86,7 +86,7 @@ package struct SimulatedEverywhere {
     /// The number of kills at which only some of the other instances had received the new value.
     package private(set) var partialReloads = 0
 
-    package init(seed: UInt64, mutant mistake: Mutant? = nil) {
+    package init(seed: UInt64, mutant: Mutant? = nil) {
         (self.seed, self.mutant, random) = (seed, mutant, SeededRandom(seed: seed))
         quality = LinkQuality(lossPercent: seed % 3 == 0 ? 2 : 0)
     }

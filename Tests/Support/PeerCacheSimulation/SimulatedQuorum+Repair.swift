@@ -18,7 +18,7 @@ extension SimulatedQuorum {
         send(one, other, .compare(pull))
     }
 
-    mutating func handleComparison(_ index: Int, with other: Int, _ pull: PullRequest, batch page: [UInt8]?) {
+    mutating func handleComparison(_ index: Int, with other: Int, _ pull: PullRequest, batch: [UInt8]?) {
         guard let batch, let slot = pull.slots.first else { return }
         let (store, context) = (peers[index].store, context(index))
         let bucket = BucketIndex.all(of: slot).first { $0.index % BucketIndex.perSlot == pull.bucket }
