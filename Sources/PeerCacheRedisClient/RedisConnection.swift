@@ -82,20 +82,21 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
+        var done: [Waiter] = []
+        // Waiters that were dequeued before a parse error have valid replies, and nothing else would resume them.
+        defer { for waiter in done { waiter.continuation.resume(returning: waiter.replies) } }
         do {
-            let done = try state.withLock { state in
+            try state.withLock { state in
                 if state.input.readableBytes == 0 { state.input = bytes } else { state.input.writeBuffer(&bytes) }
-                return try take(&state)
+                try take(&state, into: &done)
             }
-            for waiter in done { waiter.continuation.resume(returning: waiter.replies) }
         } catch {
             errorCaught(context: context, error: error)
         }
     }
 
     /// Parses the buffered input, and dequeues the waiters that have received all of their replies.
-    private func take(_ state: inout State) throws -> [Waiter] {
-        var done: [Waiter] = []
+    private func take(_ state: inout State, into done: inout [Waiter]) throws {
         while let reply = try parser.next(&state.input) {
             guard !state.waiters.isEmpty else { throw RedisProtocolError(description: "the server sent an unsolicited reply") }
             let isComplete = state.waiters.modify(state.waiters.startIndex) { waiter in
@@ -104,7 +105,6 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
             }
             if isComplete { done.append(state.waiters.removeFirst()) }
         }
-        return done
     }
 
     func channelInactive(context: ChannelHandlerContext) {
