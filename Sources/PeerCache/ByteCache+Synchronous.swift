@@ -1,9 +1,11 @@
 package import PeerCacheEngine
 
-/// Synchronous operations on keys that this peer owns, for callers on event loops, where a task would cost more than the operation. They
-/// require a primary-backup cache. Writes also require that the key has no other replica to wait for, and that there is no tier.
+/// Synchronous operations on keys that this peer owns. Code on an event loop uses them, because starting a task would cost more than the
+/// operation itself. They work only in primary-backup caches. A write also requires that the key has no other replica to wait for, and that
+/// the cache has no tier (backing store).
 extension ByteCache {
-    /// Calls `body` with a key's value and returns true. Returns false if there is no value, and nil if the caller must use ``get(_:)``.
+    /// Calls `body` with a key's value and returns true, or returns false if the key has no value. Returns nil if the read cannot be done
+    /// synchronously, in which case the caller must use ``get(_:)``.
     /// - Parameter body: Receives the value. It may run under the store's lock, so it must not use the cache.
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard let untyped = synchronousCache(key), !untyped.updateQueue.blocksRead(of: key) else { return nil }
@@ -29,14 +31,14 @@ extension ByteCache {
         return isCached
     }
 
-    /// Stores a value. Returns false if nothing was changed and the caller must use ``set(_:_:ttl:)``.
+    /// Stores a value. If that cannot be done synchronously, changes nothing and returns false, and the caller must use ``set(_:_:ttl:)``.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let untyped = synchronousCache(key), untyped.backingStore == nil, value.readableBytes <= untyped.cluster.valueBytesMax else {
             return false
         }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
         guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
-        // If another peer has just become a replica, the value is still sent to that peer, but this call does not wait for it.
+        // Another peer may have become a replica since the check above. That peer is still sent the value, but we do not wait for it.
         switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: ttl ?? defaultTTL, isFill: false)), to: key).step {
         case .replicate, .superseded: break
         default: return false
@@ -48,11 +50,11 @@ extension ByteCache {
 
     private static let synchronousValueBytesMax = 16 << 10
 
-    /// Updates a key atomically. Returns nil if nothing was changed and the caller must use ``change(_:_:)``.
+    /// Updates a key atomically. If that cannot be done synchronously, changes nothing and returns nil. Use ``change(_:_:)`` in that case.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
         guard let untyped = synchronousCache(key), untyped.backingStore == nil else { return nil }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key), owner = untyped.owner
-        // Limit the retries, because other threads can keep writing the key first. Updates already queued for the key have priority.
+        // Limit the retries, because other threads could win every time. Also give up if other updates of the key are already queued.
         for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
             let knownStamp = untyped.knownStamp(key)
             // The key's slot must have been transferred to this peer completely.

@@ -2,9 +2,10 @@ package import PeerCacheEngine
 
 /// An untyped cache of byte keys and byte values, for protocol adapters and tools that cannot use the typed API.
 ///
-/// It shares its entries with the typed caches of the same name on all peers, and sees them as their key types and codecs encode them (for
-/// example as UTF-8 or JSON). If the name is later registered with types, that registration's options and loader apply. Caches with source
-/// versions (`ValueCodec.versioned(by:)`) throw `.incompatibleCache`, because their values are prefixed with the version.
+/// A `ByteCache` shares its entries with the typed caches of the same name on all peers. It sees their keys and values in encoded form, for
+/// example as UTF-8 or JSON. If the name is later registered with types, the options and loader of that registration apply. If the cache
+/// uses source versions (`ValueCodec.versioned(by:)`), operations throw `.incompatibleCache`, because each stored value is prefixed with
+/// its version.
 ///
 /// Operations throw the same errors as those of ``Cache``.
 package struct ByteCache: Sendable {
@@ -74,7 +75,7 @@ package struct ByteCache: Sendable {
         }
     }
 
-    /// Returns the values in the order of `keys`, with nil for a miss. Sends one request per owner and 1,024 keys.
+    /// Returns the values in the order of `keys`, with nil for a miss. Each owner is sent one request for every 1,024 of its keys.
     package func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         try await measured(.getMany) { untyped in
             let deadline = untyped.readDeadline(keyCount: keys.count)

@@ -6,11 +6,12 @@ extension Cache {
     /// Use this if loading needs something that only the caller has. `load` runs in the caller's task, with its actor and task-local
     /// values, and never after this call has returned. Cache reads inside it bypass the near cache.
     ///
-    /// Only one load per key runs in the cluster, and concurrent callers share its result. If the loading caller is cancelled or dies,
-    /// another caller's closure takes over. If a closure runs for more than half of ``CacheOptions/loadTimeout``, a second one starts in
-    /// parallel. A concurrent write or removal wins over the load. If `load` returns nil in a cancelled task, that result is not shared.
+    /// Only one load per key runs in the cluster, and concurrent callers share its result. If the caller that is loading is cancelled or
+    /// dies, another caller's closure takes over. If a closure runs for more than half of ``CacheOptions/loadTimeout``, a second caller's
+    /// closure starts in parallel. If the key is written or removed during the load, the loaded value is not stored. If `load` returns nil
+    /// in a cancelled task, the other callers do not receive that nil.
     ///
-    /// - Throws: The error of `load`, if it ran for this call and no expired value can be served instead, or the errors of ``get(_:)``.
+    /// - Throws: The errors of ``get(_:)``. If this call's `load` throws, its error is rethrown unless an expired value can be served.
     @inlinable
     public func getOrLoad(_ key: Key, load: () async throws -> Value?) async throws -> Value? {
         try await getOrLoad(key) { _ in Loaded(try await load()) }
@@ -59,7 +60,7 @@ extension Cache {
             }
             throw error
         }
-        // A closure that uses `try?` turns its cancellation into nil, which does not mean that the key is absent.
+        // If the task was cancelled, do not share a nil result. A closure that uses `try?` returns nil then, even if the key exists.
         _ = await untyped.end(lease, of: key, loaded.value == nil && Task.isCancelled ? .abandoned : .loaded(result))
         return loaded.value
     }

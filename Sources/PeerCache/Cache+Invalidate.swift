@@ -10,12 +10,12 @@ extension Cache {
     /// ```
     ///
     /// This method waits for the key's owner, like ``remove(_:)``. If the owner does not acknowledge within the request timeout, for
-    /// example because its machine has failed, this peer retries in the background until the owner or its successor does. Once the call
-    /// returns, this process never reads the old value, even if the task was cancelled. Other processes can read it until the removal is
-    /// acknowledged. If this process exits first, the old value can remain until it expires.
+    /// example because its machine has failed, this peer retries in the background until the owner or its successor acknowledges. Once the
+    /// call returns, this process never reads the old value, even if the task was cancelled. Other processes can read the old value until
+    /// the removal is acknowledged. If this process exits before that, the old value can remain until it expires.
     ///
-    /// A retry can also remove a newer value, so use ``remove(_:)`` for cache-only values. Pending invalidations use at most `memory / 16`
-    /// bytes. If they need more, the affected caches are emptied on all peers.
+    /// A retry can also remove a value that was written in the meantime, so use ``remove(_:)`` for values that exist only in the cache. If
+    /// pending invalidations need more than `memory / 16` bytes, the affected caches are emptied on all peers instead.
     public func invalidate(_ key: Key) async {
         let bytes = key.keyBytes
         try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(bytes) }
@@ -24,7 +24,7 @@ extension Cache {
     /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-7ybs5``.
     public func invalidate(_ keys: [Key]) async {
         let deadline = untyped.cluster.removalDeadline, keys = keys.map(\.keyBytes)
-        // A removal that fails is queued, so nothing is thrown.
+        // `try?` hides no error here, because a removal that fails is queued for a retry instead of throwing.
         try? await untyped.invalidateWithLinkedCaches { cache in
             _ = try await cache.loadMany(count: keys.count) { await cache.invalidate(keys[$0], until: deadline) }
         }

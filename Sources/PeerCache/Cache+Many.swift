@@ -2,10 +2,11 @@ public import PeerCacheEngine
 internal import NIOCore
 
 extension Cache {
-    /// Returns the values of several keys, omitting keys without a value. Sends one request per owner and 1,024 distinct keys.
+    /// Returns the values of several keys, omitting keys without a value. Each owner is sent one request per 1,024 distinct keys.
     ///
-    /// Each owner, including this peer, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. The call continues as long as
-    /// loads keep finishing. In a primary-backup cache without a loader, retries end after one `requestTimeout` for every 1,024 keys.
+    /// Each owner, including this peer, loads its missing keys 64 at a time, or 1,024 at a time with a `batch:` loader. The call does not
+    /// time out as long as loads keep finishing. In a primary-backup cache without a loader, the call retries failed requests for at most
+    /// one `requestTimeout` per 1,024 keys.
     ///
     /// `ByteBuffer` values may share the storage of one response, up to about 200 KiB. Copy any value that you keep for a long time.
     ///
@@ -24,8 +25,8 @@ extension Cache {
                 try put(value, for: key, into: &values)
             } else {
                 key.withKeyBytes { _ = list.insert($0) }
-                // Keep `requested` as long as `list`. `list` does not grow for a duplicate key, and grows by two entries if a custom key
-                // type calls the closure twice with different bytes.
+                // `requested` must have one element for each entry of `list`. The insertion above usually adds one entry. It adds none for
+                // a duplicate key, and two if a custom key type calls the closure twice with different bytes.
                 while requested.count < list.count { requested.append(key) }
             }
         }
@@ -50,7 +51,7 @@ extension Cache {
         return values
     }
 
-    /// The most keys to reserve capacity for in advance, because a sequence could repeat one key a billion times.
+    /// The most keys to reserve capacity for in advance. Without a cap, one key repeated a billion times would cause a huge allocation.
     @usableFromInline
     static var reservedCapacityMax: Int { 4096 }
 
@@ -74,7 +75,6 @@ extension Cache {
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    /// Decodes a value and adds it to the near cache.
     @usableFromInline
     func value(of found: BatchValue) -> Value? { value(of: found.found, found.key, token: found.token) }
 
@@ -89,7 +89,7 @@ extension Cache {
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    /// Adds a value to the result. Unless an equal key is already present, this takes a single lookup.
+    /// Adds a value to the result. If an equal key is already present, keeps the first value and checks that both keys have the same bytes.
     @inlinable
     func put(_ value: Value, for key: Key, into values: inout [Key: Value]) throws {
         guard let first = values.updateValue(value, forKey: key) else { return }
@@ -113,7 +113,7 @@ extension Cache {
                     + "They are different keys, although Swift treats them as equal. Normalise keys from external input."))
     }
 
-    /// Stores several values. If only the owner has to acknowledge a write, this sends one request per owner and 1,024 keys. Otherwise the
+    /// Stores several values. If only the owner has to acknowledge a write, each owner is sent one request per 1,024 keys. Otherwise the
     /// values are written like ``set(_:_:ttl:)``, 64 at a time.
     ///
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.

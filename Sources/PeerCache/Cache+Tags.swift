@@ -8,8 +8,8 @@ extension Cache {
     /// ```
     ///
     /// - Parameter tags: Up to 192 names of any length. Each takes about eight bytes.
-    /// - Throws: The errors of ``set(_:_:ttl:)``. Also `.invalidConfiguration` for more than 192 tags, and `.incompatibleCache` for more
-    ///   than seven while a member runs a version of PeerCache that cannot store them.
+    /// - Throws: The errors of ``set(_:_:ttl:)``. Throws `.invalidConfiguration` if there are more than 192 tags. Throws
+    ///   `.incompatibleCache` if there are more than seven tags and a member runs a PeerCache version that cannot store that many.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.set, since: start) }
@@ -20,8 +20,9 @@ extension Cache {
 
     /// Removes all of this cache's values that have the given tag, on all peers.
     ///
-    /// Once this returns, every such value that predates the call is a miss, and no running load stores one. Other values, their near-cache
-    /// entries and their loads are not affected. The call sends two requests to each member, however many values have the tag.
+    /// Once this returns, all older values with the tag are gone, and a load that was already running cannot store one. Values without the
+    /// tag are not affected, nor are their near-cache entries and loads. The call sends two requests to each member, however many values
+    /// have the tag.
     ///
     /// - Throws: `.indeterminate` if a member does not acknowledge the removal within the request timeout. Retry in that case. The other
     ///   errors are those of ``set(_:_:ttl:)``.

@@ -11,14 +11,14 @@ extension Cache {
     ///
     /// If another peer owns the key, this takes two requests, plus two for each conflict with another write. Strict caches do not support
     /// updates. No update is lost while the owner is running or during a handoff. If the owner crashes, the most recent updates can be
-    /// lost. With 3 copies and ``CacheOptions/ackedBy`` set to 2, that takes two crashes.
+    /// lost. With 3 copies and ``CacheOptions/ackedBy`` set to 2, updates are lost only if two peers crash.
     ///
     /// - Parameters:
     ///   - key: The key to update.
     ///   - ttl: The new time to live. If nil, an existing value keeps its expiry and a new one gets the cache's `ttl`. Tags are kept.
-    ///   - change: Modifies the fresh value, which is nil if there is none. Assign nil to remove the key. The closure may run several
-    ///     times, and only the last run takes effect. Keep it short, because other writes continue meanwhile. If it throws, the value is
-    ///     unchanged and the error is rethrown.
+    ///   - change: Modifies the current value, which is nil if it is missing or has expired. Assign nil to remove the key. The closure may
+    ///     run several times, and only the last run takes effect. Keep it short, because other writes continue meanwhile. If it throws, the
+    ///     value is unchanged and the error is rethrown.
     /// - Returns: The result of `change`.
     /// - Throws: The errors of ``set(_:_:ttl:)``. An unacknowledged update is not retried, so after `.indeterminate` it has been applied at
     ///   most once. Throws `.invalidConfiguration` in a strict cache, or for a removal in a cache with source versions; `.overloaded` if
@@ -42,8 +42,8 @@ extension Cache {
 
     /// Returns the fresh value of a key and resets its time to live. Use it instead of `get` to keep active sessions alive. No loader runs.
     ///
-    /// If another peer owns the key, this takes one request. A second request rewrites the value only if its remaining time to live is
-    /// longer than `ttl`, or at most seven eighths of `ttl`.
+    /// If another peer owns the key, this takes one request to read the value and one to rewrite it. The rewrite is skipped if the
+    /// remaining time to live is already close to `ttl`, that is, between seven eighths of `ttl` and `ttl`.
     ///
     /// - Parameters:
     ///   - key: The key to read.

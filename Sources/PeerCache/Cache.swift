@@ -53,8 +53,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     /// Returns the value of a key from this process's near cache or local store. Never loads, and returns nil once the peer has stopped.
     ///
-    /// The local store can lag behind the key's owner if that is another peer. A loader could store a result built from such a stale value,
-    /// so inside a loader this returns nil unless the cache is primary-backup and this peer owns the key.
+    /// If another peer owns the key, the local store can be out of date. A loader must not build its result from a stale value, because
+    /// that result gets cached. Inside a loader, this method therefore returns a value only if this peer owns the key and the cache is
+    /// primary-backup.
     @inlinable
     public func peek(_ key: Key) -> Value? {
         if let value = nearValue(key) { return value }
@@ -109,8 +110,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     public func remove(_ key: Key) async throws { try await remove(key, version: nil) }
 
     /// Removes a key from a cache whose codec is ``ValueCodec/versioned(by:)``. Pass the version of the change or deletion in the data
-    /// source. The cached value is removed unless its version is higher. The removal is remembered for 10 minutes, if memory allows, and no
-    /// lower version is stored during that time.
+    /// source. A cached value with a higher version is kept. The cache remembers the removal for 10 minutes, if memory allows, and rejects
+    /// values with a lower version during that time.
     ///
     /// - Throws: The errors of ``remove(_:)``, and `.invalidConfiguration` if the cache does not use source versions.
     public func remove(_ key: Key, sourceVersion: UInt64) async throws { try await remove(key, version: sourceVersion) }
@@ -168,7 +169,8 @@ extension Cache {
     @inline(__always)
     func nearValue(_ key: Key) -> Value? {
         guard !NearReader.isBypassed else { return nil }
-        // `near` holds raw pointers that `self` keeps valid. The closure must not capture `self`, which would retain three references.
+        // Copy `near`, so that the closure need not capture `self`, which would cost three retains. `near` holds raw pointers, so
+        // `withExtendedLifetime` below keeps `self` alive.
         let near = near
         guard near.storesDecodedValues else { return near.storesEncodedValues ? decodedNearValue(key) : nil }
         return withExtendedLifetime(self) {
@@ -246,7 +248,7 @@ extension Cache {
     }
 
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode the value.
-    /// - Parameter token: The near-cache token that was taken before the read began.
+    /// - Parameter token: Taken before the read began. The near cache uses it to reject the value if the key has been invalidated since.
     func value(of found: FoundValue, _ key: HashedKey, token: NearStore.Token?) -> Value? {
         let box = found.object.flatMap { $0 as? NearBox<Value> }
         let value: Value

@@ -1,5 +1,5 @@
-// Import all of Foundation, because programs written for the last release may use its members without importing it. The library itself uses
-// only FoundationEssentials, so a statically linked program that also avoids the rest is 40 MB smaller.
+// Import all of Foundation, because programs written for the last release may rely on this import to see Foundation's members. The
+// library itself needs only FoundationEssentials. A statically linked program is 40 MB smaller if it needs no more than that either.
 public import Foundation
 
 /// A type that can be used as a cache key. It converts to and from a byte representation that is the same on all peers.
@@ -9,7 +9,7 @@ public import Foundation
 /// struct UserID: RawRepresentable, CacheKey { var rawValue: Int }
 /// ```
 public protocol CacheKey: Hashable, Sendable {
-    /// Calls `body` with the key's bytes, which are limited to 1,024. Two keys must be equal if and only if their bytes are equal.
+    /// Calls `body` with the key's bytes, at most 1,024 of them. Two keys must be equal if and only if their bytes are equal.
     func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result
 
     /// Creates a key from its bytes, or returns nil if they are invalid. An owner uses this to pass a requested key to its loader.
@@ -98,7 +98,6 @@ extension CacheKey where Self: RawRepresentable, RawValue: CacheKey {
 }
 
 extension CacheKey {
-    /// A copy of the key's bytes.
     @inlinable
     var keyBytes: [UInt8] { withKeyBytes { Array($0) } }
 }

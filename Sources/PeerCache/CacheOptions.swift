@@ -8,10 +8,11 @@ public struct CacheOptions: Sendable, Hashable {
     public var ttl: Duration?
     /// The number of replicas of each entry (N), 1...7. Defaults to 2, so that a replica can serve the keys of a peer that has crashed.
     public var copies: Int
-    /// The number of replicas that a read consults (R). Defaults to 1. Only strict caches, in which `readFrom` + `ackedBy` exceeds
-    /// `copies`, can use more. A strict cache never returns a value that a completed write has replaced or removed, despite crashes and
-    /// partitions. In exchange, reads need `readFrom` replicas, writes need `ackedBy`, and the near cache is off unless ``nearFor`` is set.
-    /// The recommended settings for a strict cache are `copies: 3, readFrom: 2, ackedBy: 2`.
+    /// The number of replicas that a read consults (R). Defaults to 1. A higher number requires a *strict* cache, which is a cache whose
+    /// `readFrom` + `ackedBy` exceeds `copies`. The recommended settings are `copies: 3, readFrom: 2, ackedBy: 2`.
+    ///
+    /// A strict cache never returns a value that a completed write has replaced or removed, despite crashes and partitions. In exchange, a
+    /// read needs `readFrom` reachable replicas, a write needs `ackedBy`, and the near cache is off unless ``nearFor`` is set.
     public var readFrom: Int
     /// The number of replicas, including the owner, that must store a write before it returns (W). Defaults to 1. If the cluster has fewer
     /// replicas, a primary-backup cache waits for all of them, and a strict cache throws.
@@ -20,11 +21,12 @@ public struct CacheOptions: Sendable, Hashable {
     /// to nil, which means 1 s, or zero in a strict cache because a near-cache hit consults no replica.
     ///
     /// When a key is written, removed or reloaded, its owner invalidates the near-cache entries within milliseconds. A process that may
-    /// have missed an invalidation stops using its entries from that owner. `nearFor` therefore bounds staleness only when an owner is
-    /// partitioned and has not noticed.
+    /// have missed an invalidation stops using its entries from that owner. An entry can therefore stay stale for all of `nearFor` only if
+    /// its owner is cut off by a network partition and has not noticed.
     public var nearFor: Duration?
-    /// Compares one in this many near-cache hits with the owner's value, 0...1,000,000,000, rounded up to a power of two. Zero disables
-    /// sampling. ``CachePeer/snapshot()`` reports how many were stale. Defaults to 4,096. Sampling sends at most 640 requests per second.
+    /// How often a near-cache hit is checked against the owner's value. The default of 4,096 checks one hit in 4,096, and zero disables the
+    /// checks. The number can be 0...1,000,000,000, and is rounded up to a power of two. ``CachePeer/snapshot()`` reports how many of the
+    /// checked hits were stale. The checks send at most 640 requests per second.
     public var nearSampling: Int
     /// The most memory that this cache may use in this peer's store, including the overhead per entry (<doc:Memory>). The minimum is 1 MiB.
     /// Defaults to nil, which allows whatever the other caches leave free. The limit reserves no memory, excludes the near cache and may
@@ -33,12 +35,12 @@ public struct CacheOptions: Sendable, Hashable {
     public var memoryMax: CachePeerConfiguration.ByteCount?
     /// How long a loader may run, 1 ms...10 min. Defaults to 10 s. After the timeout, the loader is cancelled, the waiting reads fail, and
     /// the key can be loaded again. A loader that ignores cancellation counts towards ``CachePeerConfiguration/Limits/loadsMax`` until it
-    /// returns. If such loaders reach that limit, no cache can load, which shows in `loaders_running`, `loads_refused_total` and a warning.
-    /// To prevent this, give the calls inside a loader their own timeouts.
+    /// returns. If enough loaders hang to reach that limit, no cache can load. The peer then logs a warning, and the metrics
+    /// `loaders_running` and `loads_refused_total` show the problem. To prevent this, give the calls inside a loader their own timeouts.
     public var loadTimeout: Duration
-    /// The fraction (0..<1) of a value's time to live after which a read also refreshes it in the background, so that reads of hot keys
-    /// never wait for the loader. The exact time varies by key, from this fraction to halfway between it and the expiry. Defaults to nil,
-    /// which disables background refreshes.
+    /// The fraction (0..<1) of a value's time to live after which a read also refreshes the value in the background, so that reads of hot
+    /// keys never wait for the loader. The exact point varies by key, and is at most halfway from this fraction to the expiry. With 0.8,
+    /// for example, it lies between 80 % and 90 % of the time to live. Defaults to nil, which disables background refreshes.
     public var refreshAt: Double?
     /// How long an expired value may still be served if the loader fails, times out or is slow (``softTimeout``), up to 365 days. Removed
     /// values are never served. Expired values use memory like fresh ones. Defaults to zero.
@@ -53,8 +55,9 @@ public struct CacheOptions: Sendable, Hashable {
     public var tier: Bool?
     /// How writes propagate to ``CachePeerConfiguration/otherRegions``. Strict caches send nothing. Defaults to `.removals`.
     public var acrossRegions: AcrossRegions
-    /// How far the loader's database may lag behind those of ``CachePeerConfiguration/otherRegions``, up to ten minutes. A value that is
-    /// loaded within this period after a removal is reloaded when the period ends. Ignored without other regions. Defaults to 5 s.
+    /// How far the loader's database may lag behind the databases of ``CachePeerConfiguration/otherRegions``, up to ten minutes. A load
+    /// within this period after a removal may still read the old data, so the value is loaded again when the period ends. Ignored without
+    /// other regions. Defaults to 5 s.
     public var sourceLag: Duration
     /// Whether all readers in this process may share one instance of a class-typed value. Enable this if the objects are never mutated, so
     /// that near-cache hits need no decoding. Ignored for other values. Defaults to false, so each read decodes its own object.
@@ -109,7 +112,6 @@ public struct CacheOptions: Sendable, Hashable {
     /// The quorum sizes of a strict cache, or nil for a primary-backup cache. A cache with a single copy is always primary-backup.
     package var quorumSizes: QuorumSizes? { copies > 1 ? QuorumSizes(copies: copies, readFrom: readFrom, ackedBy: ackedBy) : nil }
 
-    /// The effective value of ``nearFor``.
     package var effectiveNearFor: Duration { nearFor ?? (quorumSizes != nil ? .zero : .seconds(1)) }
 
     /// The stale window (``staleFor``) in store ticks, rounded up.

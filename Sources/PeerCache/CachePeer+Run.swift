@@ -3,14 +3,14 @@ internal import ServiceLifecycle
 internal import PeerCacheQuorum
 
 extension CachePeer {
-    /// The maximum number of times that a peer replaces a duplicate ID before `run()` fails.
+    /// How many times a peer may switch to a new ID because another process uses its ID. After that, `run()` fails.
     private static let newIDsMax = 3
 
     /// Runs the peer, which listens, joins the cluster and serves requests until ``stop()`` or a graceful shutdown. Call this only once.
     ///
     /// On shutdown, the peer announces that it is leaving and keeps serving for `leaveGrace`. It then waits until its successors have
-    /// fetched the values that only it stores, for at most `handOverTimeout`, or three seconds if all other peers are also leaving. If the
-    /// task is cancelled, the peer leaves immediately and logs how many values were lost.
+    /// fetched the values that only it stores. That wait lasts at most `handOverTimeout`, or three seconds if all other peers are also
+    /// leaving. If the task is cancelled, the peer leaves immediately and logs how many values were lost.
     ///
     /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
     ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
@@ -186,7 +186,7 @@ extension CachePeer {
 
     // MARK: Leaving
 
-    /// How long a leaving peer without a successor waits for one, in case other peers are about to start.
+    /// How long a leaving peer waits if there is no other peer to hand its keys to, in case a new peer is about to start.
     private static let successorWaitNanoseconds: Int64 = 3_000_000_000
 
     /// Announces the leave so that other peers take over this peer's slots, finishes the requests in flight, and stops the transport.

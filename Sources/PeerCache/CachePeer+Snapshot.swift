@@ -102,19 +102,19 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     public var invalidationsReceived: UInt64
     /// The number of times that this peer detected a lost invalidation and stopped using its near-cache entries from the sender.
     public var invalidationGaps: UInt64
-    /// The number of keys that were invalidated in other near caches because this peer had no room to track who caches them.
+    /// The number of keys that this peer invalidated in other near caches because it had no room to track which processes cache them.
     public var sharersDisplaced: UInt64
     /// The number of this process's writes that a remote owner has acknowledged but not yet replicated.
     public var journalEntries: Int
-    /// The number of unreplicated writes that this process had no room to track, or could not report to a dead owner's successor. An older
-    /// value may reappear for their keys.
+    /// The number of writes that lost their protection against an owner's crash, so that an older value may reappear. Either this process
+    /// had no room to track the write until it was replicated, or it could not report the write to the dead owner's successor.
     public var journalOverflows: UInt64
     /// The number of slots that this peer is taking over and has not finished fetching.
     public var slotsUnsettled: Int
     /// The number of slots that have moved away from this peer, but whose data it keeps until the new owner has fetched it.
     public var slotsOwed: Int
-    /// The number of slots in which another replica has missed a write and has not been notified yet. After the notification, the slots
-    /// count towards that replica's ``slotsUnsettled``.
+    /// The number of slots in which another replica has missed a write, and this peer has not told that replica yet. Once the replica has
+    /// been told, the slots count towards its ``slotsUnsettled``.
     public var slotsDirty: Int
     /// The number of slots for which this peer does not vote in strict caches yet.
     public var slotsSilent: Int
@@ -130,11 +130,11 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
 
 /// Whether a peer has joined its cluster and is ready to serve, as far as it knows.
 ///
-/// A peer that finds no other peer at its discovery addresses within ten seconds becomes ready as a single node. With `.dns`, it also waits
-/// until DNS lists its own address, because name servers may not know about other recently started peers either. If DNS never lists that
-/// address, or does not know the names in `discovery`, the peer becomes ready after 40 seconds. It stays unready while discovery fails in
-/// any other way, or while a discovered peer has a different `cluster`, a different `security` setting or a large clock skew. To lose no
-/// keys in a deploy, wait until each new peer is ready before you stop the next old one.
+/// A peer that finds no other peer at its discovery addresses within ten seconds becomes ready as a single node. With `.dns`, the peer also
+/// waits until DNS lists its own address, because a name server that does not know this peer may not know other new peers either. If DNS
+/// never lists that address, or does not know the names in `discovery`, the peer becomes ready after 40 seconds. The peer stays unready
+/// while discovery fails in any other way, or while a discovered peer has a different `cluster`, a different `security` setting or a large
+/// clock skew. To avoid losing keys in a deploy, wait until each new peer is ready before you stop the next old one.
 ///
 /// A peer that loses its connection to a member with slots is unready until it reconnects or the member is removed, which takes ten seconds
 /// for a vanished host. It is also unready while there are too few peers for its strict caches, and while it takes over a dead peer's keys.

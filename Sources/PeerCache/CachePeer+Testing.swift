@@ -17,7 +17,7 @@ extension CachePeer {
         engine.store.adoptAllSlots()
         engine.replicator.lease.holdForever()
         cluster.lifecycle.enter(.alone(isRun: false))
-        // A test may release the peer and keep only a cache handle, so this task runs the engine until the peer and all handles are gone.
+        // A test may release the peer and keep only a cache handle. Keep the engine running until the peer and all handles are gone.
         cluster.tasks.start { [engine, weak usage] in
             var isInUse: Bool { usage != nil || !engine.caches.inUse.isEmpty }
             for plugin in engine.plugins.all { await plugin.start() }
@@ -32,7 +32,8 @@ extension CachePeer {
     /// A closure to call after advancing the clock. It expires entries and times out loads, and returns false if the peer is gone.
     package var clockAdvanceHandler: @Sendable () -> Bool {
         { [weak engine] in
-            // Near-cache entries expire by the system clock, so clear them. `markPossiblyStale` on all slots takes 10 ms in a debug build.
+            // Near-cache entries expire by the system clock, not the test clock, so remove them all. This is cheaper than calling
+            // `markPossiblyStale` on all slots, which takes 10 ms in a debug build.
             engine?.coherence.near.removeAll()
             return engine?.tickLocally() != nil
         }
@@ -59,5 +60,5 @@ extension CachePeer {
     }
 }
 
-/// Stays alive for as long as the application has a ``CachePeer`` or one of its ``Everywhere`` handles.
+/// Retained by a ``CachePeer`` and its ``Everywhere`` handles. A standalone test peer watches it to learn when they are all released.
 final class UsageToken: Sendable {}

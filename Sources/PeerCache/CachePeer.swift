@@ -29,11 +29,11 @@ public final class CachePeer: Service, Sendable {
     package var cluster: Cluster { engine.cluster }
     /// Replaced whenever the peer takes a new ID.
     let identity: Lock<Identity>
-    /// The number of refused loads that has been logged for each cache, and the time of the last warning.
+    /// How many refused loads each cache had at the last check, and the time of the last warning about them.
     let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
     let makePeerID: @Sendable () -> PeerID
 
-    /// The state that belongs to one peer ID. Each stream buffers one element, so repeated signals are coalesced until they are handled.
+    /// The state that is recreated when the peer takes a new ID. Each stream buffers one element, so repeated signals are coalesced.
     struct Identity: Sendable {
         let transport: PeerTransport
         /// Signals that other peers had declared this peer dead, and that this peer has since announced that it is alive.
@@ -131,9 +131,10 @@ public final class CachePeer: Service, Sendable {
     /// Registers a cache and returns a typed handle to it. Calls with the same name and types return the same cache, and the options and
     /// loader of the first call stay in effect.
     ///
-    /// Register strict caches on all peers. A peer that has not registered a primary-backup cache still stores its share of the values, and
-    /// the requesting peer loads the missing ones. If the options are invalid, ``run()`` and the cache's throwing operations throw
-    /// `.invalidConfiguration`. If the name is already registered with other types, those operations throw `.incompatibleCache`.
+    /// A strict cache must be registered on all peers. A primary-backup cache need not be: a peer that has not registered it still stores a
+    /// share of its values, and on a miss the reading peer runs the loader. If the options are invalid, ``run()`` and the cache's throwing
+    /// operations throw `.invalidConfiguration`. If the name is already registered with other types, those operations throw
+    /// `.incompatibleCache`.
     ///
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.

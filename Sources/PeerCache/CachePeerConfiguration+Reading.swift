@@ -75,7 +75,7 @@ extension CachePeerConfiguration {
             }
         }
         security = certificates ?? secret.map { .sharedSecret($0, accepting: accepted.map { [$0] } ?? []) }
-        // With TLS, the secret still keys the placement hash, so that clients cannot choose keys that all belong to one peer.
+        // With TLS, still use the secret as the hash key. Without a hash key, clients could choose keys that all belong to one peer.
         hashKey = (explicitHashKey ?? (certificates == nil ? nil : secret)).map { Array($0.utf8) }
     }
 }
@@ -116,7 +116,6 @@ extension Settings {
         }
     }
 
-    /// The mutual TLS settings, or nil if none is set.
     fileprivate var certificates: CachePeerConfiguration.Security? {
         get throws(PeerCacheError) {
             let names = ["tlsCertificate", "tlsKey", "tlsRoots", "tlsNames"], values = names.compactMap { text($0) }

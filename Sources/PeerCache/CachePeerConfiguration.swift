@@ -17,9 +17,9 @@ public struct CachePeerConfiguration: Sendable {
     /// The number of consecutive ports after `bind.port` to try if that port is in use.
     var fallbackPortCount: UInt16 = 0
 
-    /// The address at which other peers reach this one. It must not be a wildcard, and port 0 stands for the listening port. If nil, the
-    /// peer advertises its listening address or, if that is a wildcard, the local address from which it reaches the other peers. That
-    /// address is provisional until the peer has found another peer (<doc:Platforms#IPv6>).
+    /// The address at which other peers reach this one. It must not be a wildcard such as 0.0.0.0, and port 0 stands for the listening
+    /// port. If nil, the peer advertises its listening address. If it listens on a wildcard, it advertises the local address from which it
+    /// reaches the other peers, which is provisional until it has found another peer (<doc:Platforms#IPv6>).
     public var advertise: Endpoint?
 
     /// How this peer finds its first peers. Defaults to `.none`, so it runs alone until another peer connects to it.
@@ -35,16 +35,17 @@ public struct CachePeerConfiguration: Sendable {
     /// The secret that, together with a cache's name, determines which peer owns each key. It must be at least 16 bytes long and the same
     /// on all peers. If nil, the UTF-8 of the shared secret is used.
     ///
-    /// Key placement must not change with the shared secret. Before you rotate it, set this permanently to the UTF-8 of the cluster's first
-    /// secret. Peers with different hash keys reject each other. They still report that they are ready, but do not see each other's writes.
+    /// Keys must stay on their peers when the shared secret changes. Before you rotate the secret, set `hashKey` permanently to the UTF-8
+    /// of the cluster's first secret. Peers with different hash keys reject each other. They still report that they are ready, but do not
+    /// see each other's writes.
     public var hashKey: [UInt8]?
 
     /// The peer's memory budget, from 2 MiB up to the memory of the machine or its container. Defaults to 64 MiB.
     ///
-    /// Three quarters go to the store, including overhead. One eighth goes to the near cache, measured by encoded size, and to tracking
-    /// other peers' near-cache entries. The last eighth goes to connection buffers. Each buffer is limited to
-    /// `max(1 MiB, 2 * limits.valueBytesMax, memory / 16)`, so the buffers can exceed their share if many peers stop reading. In addition
-    /// to `memory`, the process needs about 30 MiB for code and tables, plus room for large values in transit.
+    /// Three quarters go to the store, including overhead. One eighth goes to the near cache, whose values count with their encoded size,
+    /// and to tracking other peers' near-cache entries. The last eighth goes to connection buffers. Each buffer is limited to `max(1 MiB, 2
+    /// * limits.valueBytesMax, memory / 16)`, so the buffers can exceed their share if many peers stop reading. In addition to `memory`,
+    /// the process needs about 30 MiB for code and tables, plus room for large values in transit.
     public var memory = ByteCount.megabytes(64)
 
     /// The policy that chooses entries to evict when memory is full. It may differ between peers. Defaults to `.tinyLFU`.
@@ -92,8 +93,8 @@ public struct CachePeerConfiguration: Sendable {
     /// that no minority can mistake itself for a new cluster.
     public var minimumPeers: Int?
 
-    /// How long keys of a strict cache stay unavailable after a permanent loss of quorum before they are reset to empty, 1 s...24 h. Until
-    /// then, their reads and writes throw. After a reset, reads can be stale if the lost voters are still running behind a partition.
+    /// How long a strict cache waits for a lost quorum to return before it resets the affected keys to empty, 1 s...24 h. Until then, reads
+    /// and writes of those keys throw. After a reset, reads can be stale if the lost replicas are still running behind a network partition.
     /// Defaults to nil, which never resets.
     public var strictResetAfter: Duration?
 
@@ -106,7 +107,7 @@ public struct CachePeerConfiguration: Sendable {
     /// `identity.region` to the name under which the others list this region. Peers in all regions must be able to reach each other.
     /// Observers do not need this setting. Empty by default.
     public var otherRegions: [String: Discovery] = [:]
-    /// The regions whose members are rejected. If nil, these are the regions in ``otherRegions``.
+    /// The regions whose peers are refused as members of this cluster. If nil, these are the regions in ``otherRegions``.
     var foreignRegions: Set<String>?
 
     /// The HTTP port for the admin page, metrics and health probes. Defaults to nil, which opens no port.
@@ -179,7 +180,8 @@ public struct CachePeerConfiguration: Sendable {
     public struct FailureDetection: Sendable, Hashable {
         let profile: GossipProfile
 
-        /// Detects a failure in 5 to 6 s in small clusters, and in about 9 s with two or a hundred peers. Uses about 200 bytes/s per peer.
+        /// Detects a failure in 5 to 6 s in small clusters. With only two peers, or with a hundred, detection takes about 9 s. Uses about
+        /// 200 bytes/s per peer.
         public static let standard = FailureDetection(profile: .standard)
         /// Detects a failure in about 3 s, or 5 s with a hundred peers. Sends twice as many messages.
         public static let fast = FailureDetection(profile: .fast)
@@ -262,7 +264,7 @@ public struct CachePeerConfiguration: Sendable {
         public static let insecure = Security(kind: .insecure)
     }
 
-    /// The names that messages use for settings. A program with its own options overrides them with the names that its users know.
+    /// The names by which messages refer to settings. A program such as `peercache-node` substitutes the names of its own options.
     package struct SettingNames: Sendable {
         package var valueBytesMax = "`limits.valueBytesMax`"
         package var memory = "`memory`"
@@ -304,8 +306,8 @@ public struct CachePeerConfiguration: Sendable {
 public protocol PeerDiscovery: Sendable {
     /// Returns the peers' addresses as `host:port`. The list may include this peer's own address.
     ///
-    /// If this throws or returns an empty list, the previous result is reused. Invalid entries are skipped with a warning. A peer that is
-    /// alone stays unready until one call succeeds without invalid entries, because there may be other peers. An empty list tells it that
-    /// there are none.
+    /// If this throws or returns an empty list, the peer reuses the previous result. Invalid entries are skipped with a warning. A peer
+    /// that has found no other peer stays unready until a call succeeds without invalid entries, because until then it cannot know that it
+    /// is alone. Return an empty list to say that there are no other peers.
     func peers() async throws -> [String]
 }

@@ -8,7 +8,6 @@ internal import PeerCacheCore
 public struct HashRing: Sendable {
     private struct Point: Comparable {
         var position: UInt64
-        /// An index into `nodes`.
         var node: Int
 
         /// Orders points by position. The unlikely ties are broken by node name, because `nodes` is sorted.

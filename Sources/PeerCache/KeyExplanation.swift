@@ -16,7 +16,7 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var answeredBy: String?
     /// Whether the responding peer has a value for the key.
     public var isHeld: Bool
-    /// The value's stamp, which consists of the milliseconds since 1970, a counter and an origin tag.
+    /// The value's stamp, which orders writes. It consists of the milliseconds since 1970, a counter and a tag for the writing peer.
     public var stamp: String?
     /// The milliseconds since the value was written or its load began.
     public var ageMilliseconds: Int64?
@@ -25,7 +25,7 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var ttlLeftMilliseconds: Int64?
     /// Whether the key is in this process's near cache.
     public var hasNearCopy: Bool
-    /// Where this process's last `get` of the key was served, ignoring near-cache hits, or nil if there was no recent read.
+    /// The source that served this process's last `get` of the key, not counting near-cache hits, or nil if there was no recent read.
     public var lastRead: ReadSource?
     /// The last event for the key on the responding peer, or nil if none is known.
     public var lastEvent: KeyEvent?
@@ -95,7 +95,7 @@ public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
     public var loss: MissReason?
     /// The milliseconds since the event, or nil if unknown. For an expiry or eviction this is an estimate or a lower bound.
     public var millisecondsAgo: Int64?
-    /// The ID of the peer that ordered the write or removal, or that dropped the value. It is nil if that peer is gone or unknown, for
+    /// The ID of the peer that stamped the write or removal, or that dropped the value. It is nil if that peer is gone or unknown, for
     /// example after a removal by tag.
     public var peer: String?
 

@@ -2,8 +2,8 @@ internal import PeerCacheEngine
 
 /// The reason why a read found no cached value.
 ///
-/// An owner remembers the reason for up to `n / 2` recently lost keys, where `n` is the number of keys it stores. The record is
-/// approximate, so about one in 300 keys that were never cached is reported with a wrong reason.
+/// An owner remembers why it recently lost keys, for up to half as many keys as it stores. The record is approximate, so about one in 300
+/// keys that were never cached is reported with a wrong reason.
 public enum MissReason: String, Sendable, Hashable, Codable, CaseIterable {
     /// The key was never cached, or was lost too long ago to be remembered.
     case neverHeld = "never_held"

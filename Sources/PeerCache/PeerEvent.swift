@@ -54,9 +54,9 @@ public enum PeerEvent: Sendable, Hashable {
     /// started or a machine was suspended. Check that NTP or chrony is running on both hosts. The peers retry every 5 seconds, but do not
     /// connect until one adopts the other's time, which usually happens automatically. Reported at most once in 10 minutes per address.
     case clockSkew(address: String)
-    /// This peer has taken a new ID and is rejoining with an empty store, so `joined` is reported again for each member. Either an older
-    /// process uses the old ID, for example after a machine was cloned or restored from a snapshot, or this machine's clock was ahead when
-    /// the peer started. Without a secret, anyone who can reach the port can trigger this.
+    /// This peer has taken a new ID and is rejoining with an empty store, so `joined` is reported again for each member. There are two
+    /// causes. An older process may be using the old ID, for example after a machine was cloned or restored from a snapshot. Or this
+    /// machine's clock was ahead when the peer started. Without a secret, anyone who can reach the port can trigger this event.
     case duplicateIdentity(old: String, new: String)
     /// The subscriber fell behind, so its unread events were replaced by this list of the current members.
     case snapshot([Member])

@@ -15,7 +15,7 @@ enum CachedResponse: Sendable {
     case tooLarge
 }
 
-/// The request headers that select between the variants of a URL. Variants always differ by scheme as well.
+/// The request headers (from `Vary`) that select between a URL's cached responses. The request's scheme always selects as well.
 struct Variants: Sendable {
     /// A random ID that is part of each variant's key, so that removing this record makes all variants unreachable.
     var id = UInt64.random(in: .min ... .max)

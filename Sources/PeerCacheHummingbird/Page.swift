@@ -6,7 +6,6 @@ internal import PeerCacheCore
 
 /// A cached response that is ready to send. The near cache keeps the decoded object, so a hit needs no further decoding.
 final class Page: Sendable {
-    /// The response, whose body is a single buffer.
     let response: Response
     let body: ByteBuffer
     let policy: CachePolicy
@@ -70,7 +69,7 @@ final class Page: Sendable {
         return directives.isHead ? result.createHeadResponse() : result
     }
 
-    /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, only redirects are withheld.
+    /// Whether the page may be sent for the request's scheme. A page with an unknown scheme matches any request, unless it is a redirect.
     func matchesScheme(of directives: RequestDirectives) -> Bool { scheme.map { $0 == directives.scheme } ?? (status.kind != .redirection) }
 
     private func age(_ now: UInt64) -> UInt64 { now > generatedAt ? now - generatedAt : 0 }

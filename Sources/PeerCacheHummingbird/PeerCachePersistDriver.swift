@@ -45,8 +45,8 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     /// Stores a value, replacing any existing one.
     ///
-    /// After a value with an expiry is removed, a `set` without `expires` is ignored until that value would have expired, for at most ten
-    /// minutes. This prevents a request that began before a logout from restoring the session.
+    /// If you remove a value that has an expiry, later calls without `expires` are ignored for that key. This lasts until the value would
+    /// have expired, or ten minutes at most. It prevents a request that began before a logout from restoring the session.
     /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value gets the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value)
@@ -64,7 +64,7 @@ public struct PeerCachePersistDriver: PersistDriver {
         for storageKey in [storageKeys.alternative, storageKeys.primary] {
             if try await cache.change(storageKey, { entry in (entry == nil ? .keep : .replace(bytes), entry != nil) }) { return }
         }
-        // Let this read throw if no replica responds, because ignoring the error could undo a logout.
+        // The marker says that the key was just removed. If it cannot be read, throw, because writing anyway could undo a logout.
         guard try await cache.get(storageKeys.removalMarker) == nil else { return }
         try await cache.change(storageKeys.primary) { entry in (entry == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
@@ -118,7 +118,6 @@ public struct PeerCachePersistDriver: PersistDriver {
         }
     }
 
-    /// Whether a value would expire immediately, in which case it is not stored.
     private func expiresImmediately(_ expires: Duration?) -> Bool { expires.map { $0 <= .zero } ?? false }
 
     private func encode<Object: Codable & Sendable>(_ value: Object) throws -> ByteBuffer {
@@ -128,10 +127,11 @@ public struct PeerCachePersistDriver: PersistDriver {
     }
 }
 
-/// The cache keys under which a value may be stored: the hash of its key, or the plain key, which earlier versions of PeerCache use.
-/// New values use the plain key while any member runs such a version, and the hashed key afterwards. A value under the plain key stays
-/// valid, and moves to the hashed key with the next write that has an expiry. Values never move back, so two instances that notice the end
-/// of the upgrade at different times cannot remove each other's writes.
+/// The two cache keys under which a value may be stored: the hash of its key, or the plain key, which earlier PeerCache versions use.
+///
+/// New values use the plain key while any member runs an earlier version, and the hashed key afterwards. A value under the plain key stays
+/// valid, and moves to the hashed key with the next write that has an expiry. Values never move back. Otherwise two instances that notice
+/// the end of the upgrade at different times could remove each other's writes.
 private struct StorageKeys {
     let hashed: [UInt8]
     let plain: [UInt8]

@@ -9,8 +9,8 @@ struct RequestDirectives {
     var hasCookie = false
     /// Whether the client demands a new response with `no-cache` or `max-age=0`, which browsers send on reload.
     var requiresRefresh = false
-    /// The scheme of the connection, followed by the schemes that proxies report. Only requests with the same `scheme` share responses,
-    /// because a cached redirect to https would otherwise be sent to https clients as well. The connection's own scheme is always included,
+    /// The scheme of the connection, followed by the schemes that proxies report. Only requests with the same `scheme` share responses.
+    /// Otherwise a cached redirect from http to https would also be sent to https clients. The connection's own scheme is always included,
     /// because a client can forge the proxy headers.
     private(set) var scheme: String
     private var isConditional = false

@@ -6,10 +6,10 @@ internal import PeerCache
 internal import PeerCacheCore
 
 extension ResponseCache {
-    /// How long the cache keeps the marker that says that a URL has variants or is uncacheable. When the marker expires, concurrent
-    /// requests for the URL wait for each other once. A cacheable response clears an uncacheable marker early.
+    /// The time to live of a marker, an entry that says that a URL has variants or is uncacheable. After a marker expires, concurrent
+    /// requests wait for one handler call, which stores the marker again. A cacheable response clears an uncacheable marker early.
     private static let markerTTL = Duration.seconds(86_400)
-    /// How long a URL's bodies of unknown length are streamed after one body was too large to cache. Afterwards, buffering is retried.
+    /// After a URL's body was too large to cache, how long its bodies of unknown length are streamed without trying to cache them.
     private static let streamingMarkerTTL = Duration.seconds(3_600)
     /// How long a stale page is served after an error before the handler is retried.
     private static let pauseAfterError = Duration.seconds(2)
@@ -50,8 +50,8 @@ extension ResponseCache {
             if let result = load?.respond { return try result.get().forwarded(directives, pages.lastMiss(key)) }
             switch cached {
             case .page(let page) where !page.matchesScheme(of: directives):
-                // The cached page is for another scheme. Store one variant per scheme from now on, so that removing the URL removes them
-                // all.
+                // The cached page was made for another scheme. From now on, store one variant of the URL per scheme. Variants are used
+                // instead of separate keys so that removing the URL removes the pages of all schemes.
                 let byScheme = Variants(headerNames: [])
                 guard variants == nil, let variant = byScheme.key(urlKey, request, directives),
                     (try? await pages.set(urlKey, .varies(byScheme), ttl: Self.markerTTL)) != nil
@@ -101,8 +101,8 @@ extension ResponseCache {
         let urlKey: String
         /// The variants from which the key is derived, or nil if the key is the URL itself.
         let variants: Variants?
-        /// A stale page that may only be served instead of an error. The page was removed from the cache before the handler ran, so that
-        /// other requests wait for the new page.
+        /// A page that is too stale to serve unless the handler fails. It was removed from the cache before the handler ran, so that other
+        /// requests wait for the new page.
         var removedPage: Page?
         /// The handler's response to this particular request.
         var respond: Result<Response, any Error>?
@@ -136,7 +136,7 @@ extension ResponseCache {
 
         private func key(_ request: Request) -> String { variants?.key(urlKey, request, directives) ?? urlKey }
 
-        /// Returns a marker that sends the waiting requests straight to the handler. If `isStored` is true, later requests follow it too.
+        /// Returns a marker that sends waiting requests straight to the handler. If `isStored` is true, later requests go there too.
         private func uncacheableMarker(isStored: Bool = true) -> Loaded<CachedResponse> {
             Loaded(.uncacheable, ttl: ResponseCache.markerTTL, isStored: isStored)
         }
@@ -162,7 +162,7 @@ extension ResponseCache {
             let shortened = jitter.shorten(remaining, hash: publicHash(urlKey), clock: startedAt)
             policy.freshMilliseconds = age + max(1, shortened.wholeMilliseconds)
             if let extended = extendedVariants(response) {
-                // This response is not cached, because it was loaded under a key that lacks the new `Vary` headers.
+                // Store the new list of `Vary` headers instead of the response, because the current key does not include those headers.
                 guard variants != nil else { return Loaded(.varies(extended), ttl: ResponseCache.markerTTL) }
                 try? await cache.pages.set(urlKey, .varies(extended), ttl: ResponseCache.markerTTL)
                 return uncacheableMarker(isStored: false)

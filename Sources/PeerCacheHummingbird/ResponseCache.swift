@@ -23,11 +23,11 @@ public struct ResponseCache: Sendable {
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8. Caches with different options need different names.
     ///   - bodyBytesMax: The largest body to cache, capped at the peer's value size limit. Larger bodies are streamed. Defaults to 1 MiB.
-    ///   - options: The cache's options, five of which behave differently here. `ttl` applies to responses without a lifetime of their own,
-    ///     which are served only to requests without `Cookie` or `Authorization`, and are not cached if `ttl` is nil. `staleFor` is the
-    ///     default and the maximum for `stale-while-revalidate` and `stale-if-error`. `softTimeout` defaults to zero, so no client waits if
-    ///     a stale page is available. `memoryMax` defaults to half of the peer's store, so that clients cannot evict other caches by
-    ///     requesting many URLs. `ttlJitter` also shortens the lifetimes that responses specify.
+    ///   - options: The cache's options, five of which behave differently here. `ttl` applies to responses without a lifetime of their own.
+    ///     Such responses are served only to requests without `Cookie` or `Authorization`, and are not cached if `ttl` is nil. `staleFor`
+    ///     is the default and the maximum for `stale-while-revalidate` and `stale-if-error`. `softTimeout` defaults to zero, so no client
+    ///     waits if a stale page is available. `memoryMax` defaults to half of the peer's store, so that clients cannot evict other caches
+    ///     by requesting many URLs. `ttlJitter` also shortens the lifetimes that responses specify.
     public init(_ peer: CachePeer, name: String = "pages", bodyBytesMax: Int = 1 << 20, options: CacheOptions = .init()) {
         self.peer = peer
         self.options = options
@@ -70,7 +70,6 @@ public struct ResponseCache: Sendable {
     /// The maximum key length. Longer URLs are not cached.
     static let keyBytesMax = 1024
 
-    /// The cluster's time, in milliseconds since 1970.
     var now: UInt64 { peer.clusterMilliseconds }
 
     /// Returns the cache key for a URL, or nil if the URL cannot be cached. Host and path are separated by a newline, which neither can
@@ -83,7 +82,8 @@ public struct ResponseCache: Sendable {
         return path.utf8.first == UInt8(ascii: "/") && key.utf8.count <= keyBytesMax ? key : nil
     }
 
-    /// The URLs whose handlers this task is running, by cache name. This keeps nested middleware from waiting for its own load.
+    /// The URLs whose handlers this task is running, by cache name. If the middleware is nested, the inner one bypasses the cache for these
+    /// URLs. Otherwise it would wait for the load that it is itself part of.
     @TaskLocal private static var urlsInProgress: [String: [String]] = [:]
 
     func isInProgress(_ urlKey: String) -> Bool { Self.urlsInProgress[pages.name]?.contains(urlKey) ?? false }
@@ -97,8 +97,8 @@ public struct ResponseCache: Sendable {
 }
 
 extension ResponseCache {
-    /// Removes the pages that an unsafe request has changed, namely its own URL and any same-host URLs in the response (RFC 9111, section
-    /// 4.4). A failed removal is counted in the cache's error metrics, but does not fail the request.
+    /// Removes the pages that a request such as `POST` may have changed (RFC 9111, section 4.4). These are the request's URL and any URL on
+    /// the same host in `Location` or `Content-Location`. A failed removal counts in the error metrics, but does not fail the request.
     func removeChanged(by request: Request, _ response: Response) async {
         guard ![.get, .head, .options, .trace].contains(request.method), 200..<400 ~= response.status.code else { return }
         let host = request.head.authority ?? "", named = [response.headers[.location], response.headers[.contentLocation]]

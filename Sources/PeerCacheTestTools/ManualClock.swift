@@ -35,7 +35,7 @@ public final class ManualClock: Sendable {
         while left > 0, move(by: min(left, Self.stepMax)) { left -= Self.stepMax }
     }
 
-    /// The largest single step, which is one year, because a store's timestamps become ambiguous if they are more than four years apart.
+    /// The clock advances by at most a year at a time, because a store cannot compare timestamps that are more than four years apart.
     private static let stepMax: Int64 = 365 * 86_400 * 1_000_000_000
 
     /// Advances the clock and notifies the watchers. Returns false if the clock has reached its limit.

@@ -37,7 +37,7 @@ extension TestCluster {
         try await settle()
     }
 
-    /// Partitions the given peers from all others, while they can still reach each other. Each call creates another partition.
+    /// Cuts the given peers off from all other peers. The given peers can still reach each other. Each call creates another partition.
     public func divide(_ peers: [CachePeer]) async throws {
         let isolated = try peers.map(member)
         state.withLock { state in

@@ -73,7 +73,6 @@ final class TestMember: Sendable {
         await waitForEnd()
     }
 
-    /// Kills the peer like ``kill()``, but does not wait.
     func beginKill() {
         peer.kill()
         resume()

@@ -119,11 +119,11 @@ struct NodeCommand: AsyncParsableCommand {
     @Option(help: .init("trace, debug, info, notice, warning, error or critical. Default: info.", valueName: "level"))
     var logLevel: [String] = []
 
-    /// Catches stray words, because the argument parser's own error would print them, and one may be a password.
+    /// Collects unexpected arguments. Otherwise the argument parser would print them in its error message, and one may be a password.
     @Argument(help: .private)
     var strayArguments: [String] = []
 
-    /// Options whose repetitions add up to one list.
+    /// The options that may be repeated, in which case their values are joined into one list.
     private static let cumulativeOptions = ["peers", "otherRegion"]
 
     /// The values of each option, listed by property name, which is also the name of the setting.
@@ -152,7 +152,7 @@ struct NodeCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        // This is not in `validate()`, which would hide the parser's error for a misspelt option that is followed by a value.
+        // Check this here, not in `validate()`. There it would hide the parser's error for a misspelt option that is followed by a value.
         guard strayArguments.isEmpty else {
             throw ValidationError(
                 "Unexpected argument. Separate the items of a list with commas, not spaces, and give --hide-keys no value.")

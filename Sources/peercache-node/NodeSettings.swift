@@ -3,7 +3,7 @@ import Logging
 import PeerCache
 import PeerCacheRedis
 
-/// The settings that only a node has, and checks for the settings that it requires because they cannot be supplied in code.
+/// Reads the settings that only a node has. It also checks for required settings that an application could supply in code instead.
 extension Settings {
     /// The validated configuration of the node's peer. Reading it opens no sockets.
     var peerConfiguration: CachePeerConfiguration {
@@ -29,7 +29,6 @@ extension Settings {
         }
     }
 
-    /// Creates the port that Redis clients connect to.
     func redisPort(_ peer: CachePeer) throws -> RedisPort {
         guard let address = try endpoint("redis") else {
             throw Self.configurationError(

@@ -4,7 +4,7 @@ import PeerCache
 
 /// Rewrites the library's messages for operators of a node, who know options and variables but not the Swift properties behind them.
 enum OptionNames {
-    /// Configuration errors begin with the name of a property. The first matching prefix identifies the setting.
+    /// Maps the property name with which a configuration error begins to the node's setting. The first matching prefix wins.
     private static let subjects: [(prefix: String, setting: String)] = [
         ("cluster", "cluster"), ("bind.host", "bind"), ("bind", "bind"), ("advertise.host", "advertise"), ("memory", "memory"),
         ("limits.valueBytesMax", "valueMax"), ("identity.name", "name"), ("identity.zone", "zone"), ("identity.region", "region"),
@@ -43,7 +43,7 @@ enum OptionNames {
         return subject + message.dropFirst(prefix.count)
     }
 
-    /// Finds the TLS setting that a `security` error is about. Errors about a file quote its path, and the first path is the subject.
+    /// Returns the TLS setting that a `security` error is about. If the message quotes several paths, the first one identifies the setting.
     private static func tlsSetting(in message: String, _ settings: Settings) -> String {
         let mentions = ["tlsCertificate", "tlsKey", "tlsRoots"].compactMap { name in
             settings.text(name).flatMap { message.firstRange(of: "\"\($0)\"") }.map { (name: name, position: $0.lowerBound) }

@@ -7,7 +7,7 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// Collects the status of all members for the admin page. Viewers share the result, so members are queried at most once per second.
+/// Collects the status of all members for the admin page. All viewers share one result, which is refreshed at most once per second.
 final class ClusterCollector: Sendable {
     private struct State {
         var latest: (status: ClusterStatus, nanoseconds: Int64)?

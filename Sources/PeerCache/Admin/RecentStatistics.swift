@@ -28,7 +28,7 @@ final class RecentStatistics: Sendable {
             missRatioEstimate = stats.missRatioEstimate
         }
 
-        /// Returns the activity of each cache since an earlier sample, which may lack the caches that were registered later.
+        /// Returns the activity of each cache since the `earlier` sample. A cache that was registered after that sample counts from zero.
         func deltas(since earlier: Sample?) -> [CacheSample] {
             let before = earlier?.caches ?? []
             return caches.enumerated().map { index, totals in totals.since(index < before.count ? before[index] : nil) }
@@ -36,14 +36,13 @@ final class RecentStatistics: Sendable {
     }
 
     private struct State {
-        /// The samples, oldest first.
         var samples: [Sample] = []
         var readTrend: [UInt64] = []
         var loadTrend: [UInt64] = []
         /// The time at which loads began to fail, by cache index. The entry is cleared after a ten-second interval in which all loads
         /// succeed.
         var failingSince: [Int: Int64] = [:]
-        /// The time since which reads have been slower than loads in every one-minute window, by cache index.
+        /// For each cache index whose reads are slower than its loads, the time at which that began. Each check averages over a minute.
         var slowerThanLoaderSince: [Int: Int64] = [:]
         var startedAt: Int64?
         var digest: (value: UInt64, since: Int64)?
@@ -70,7 +69,6 @@ final class RecentStatistics: Sendable {
             gained: now.missRatioEstimate.gainedByDouble - (before?.missRatioEstimate.gainedByDouble ?? 0))
     }
 
-    /// Records a sample. Called every ten seconds.
     func recordSample(_ stats: PeerStatistics) {
         hotKeys.decay()
         let sample = Sample(stats)
@@ -104,7 +102,7 @@ final class RecentStatistics: Sendable {
         if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < 1_000_000_000 { return cached.bytes }
         var status = status(stats())
         guard var data = try? JSONEncoder().encode(status) else { return nil }
-        if data.count > WireLimits.chunkBytes {  // Possible with maximum-length names in which JSON escapes every character.
+        if data.count > WireLimits.chunkBytes {  // This can happen if names have the maximum length and JSON escapes every character.
             (status.cachesLeftOut, status.caches) = (status.cachesLeftOut + status.caches.count, [])
             guard let shorter = try? JSONEncoder().encode(status) else { return nil }
             data = shorter
@@ -158,8 +156,8 @@ final class RecentStatistics: Sendable {
     }
 
     private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
-        // Find the period that the hot-key counts cover. They decay with a half-life of 30 s, so at a steady rate a count equals the reads
-        // of 30 s / ln 2 = 43.3 s. The period is shorter if the peer started more recently than that.
+        // To turn a hot key's count into reads per second, divide it by the period that it covers. Counts halve every 30 s, so at a steady
+        // rate that period is 30 s / ln 2 = 43.3 s. It is shorter if the peer has only just started.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
         return hotKeys.top(20).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
@@ -219,12 +217,10 @@ private struct CacheSample: Sendable {
         delta.loadNanoseconds &-= before.loadNanoseconds
         return delta
     }
-    /// The total of near-cache hits, local hits, peer hits and misses.
     var readCount: UInt64 { counts[0] + counts[1] + counts[2] + counts[3] }
     var missCount: UInt64 { counts[3] }
     var loadCount: UInt64 { counts[4] }
     var loadErrorCount: UInt64 { counts[5] }
-    /// Whether the average read took longer than the average load.
     var isSlowerThanLoader: Bool {
         readCount > 0 && loadCount > 0
             && PeerStatus.Cache.Costs.isUseless(

@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 internal import PeerCacheAdmin
 
-/// The counters of one Redis port. `PeerCacheRedis` supplies the values, because this module cannot depend on that module.
+/// The counters of one Redis port. `PeerCacheRedis` passes them in, because `PeerCache` cannot import that module to read them.
 package struct RedisPortCounters: Sendable {
     /// The number of client connections that are open.
     package var clients: Int
@@ -39,7 +39,6 @@ final class RedisPortMonitor: Sendable {
 
     func remove(_ id: ObjectIdentifier) { ports.withLock { $0[id] = nil } }
 
-    /// Samples all ports. Called every ten seconds.
     func sample() { ports.withLock { ports in for id in ports.keys { ports[id]?.sample() } } }
 
     /// The combined activity of all ports over the last minute, or nil if no port is open.

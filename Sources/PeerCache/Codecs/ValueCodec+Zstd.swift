@@ -31,7 +31,7 @@ struct DecompressionError: Error { let reason: String }
 
 /// Wraps libzstd for the compressing codec. The first `headerBytes` bytes of a value are never compressed.
 private enum Zstandard {
-    /// The magic number of a compressed value. A value that happens to start with it is always compressed, to avoid ambiguity.
+    /// The prefix that marks a value as compressed. A raw value with this prefix would be misread, so such a value is always compressed.
     private static let magicNumber: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
 
     /// Returns the compressed value, or nil if it should be stored uncompressed.

@@ -12,8 +12,8 @@ public struct Everywhere<Value: Sendable>: Sendable {
     /// `settings.value.showsPrices` copies only that field, and retains only the references within it.
     @inlinable
     public var value: Value {
-        // The coroutine lends the value in place. Swift copies a copyable value and ends the access before it runs the code that uses it,
-        // so neither user code nor a suspension can keep the object pinned.
+        // `_read` yields the value in place, while the object that holds it is pinned. Swift copies the value and ends this access before
+        // the caller's code continues, so the object cannot stay pinned during user code or across a suspension.
         _read {
             let hit = reader.enter()
             defer {
@@ -45,10 +45,10 @@ public struct Everywhere<Value: Sendable>: Sendable {
     ///
     /// It does not wait for a running refresh. Calls made during another reload share the next load, which starts within one second.
     /// - Throws: The loader's error, or `.loadTimedOut` after 60 s. In both cases the previous value remains. Throws `.indeterminate` if an
-    ///   instance does not acknowledge within 15 s (it gets the value once it is reachable) or uses a different type or codec (it loads its
-    ///   own value). Throws `.invalidConfiguration` for invalid parameters, and on an observer, which cannot distribute a value. Also
-    ///   `.valueTooLarge`, `.encodingFailed`, `.overloaded`, `.notRunning` and `.shuttingDown`. After a `CancellationError`, the load
-    ///   continues.
+    ///   instance does not acknowledge within 15 s. That instance gets the value once it is reachable. Also throws `.indeterminate` if an
+    ///   instance uses a different type or codec, and therefore loads its own value. Throws `.invalidConfiguration` for invalid parameters,
+    ///   and on an observer, which cannot distribute a value. Also `.valueTooLarge`, `.encodingFailed`, `.overloaded`, `.notRunning` and
+    ///   `.shuttingDown`. After a `CancellationError`, the load continues.
     public func reload() async throws { try await PeerCacheError.converting(storage.reload) }
 }
 
@@ -87,7 +87,7 @@ extension CachePeer {
                     guard bytes.readableBytes <= valueBytesMax else {
                         throw PeerCacheError(.valueTooLarge, "The everywhere value \"\(name)\" has \(bytes.readableBytes) bytes; \(limit)")
                     }
-                    // Receivers see the decoded value, which may differ from the loaded one in properties that are not encoded.
+                    // Fingerprint the decoded value, as the receivers do. The loaded value may differ in properties that are not encoded.
                     let schema = (try? codec.decode(bytes)).map { ValueSchema.fingerprint(of: $0) } ?? 0
                     return EverywhereValue.Content(bytes: bytes, object: NearBox(value), schema: schema)
                 },

@@ -18,13 +18,13 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     @usableFromInline
     struct Hit {
         @usableFromInline let object: UnsafeRawPointer
-        /// The reader's epoch record, or nil if none was available and the object was retained instead.
+        /// The record that tells writers that this read is in progress. It is nil if no record was free, so `object` was retained instead.
         fileprivate let epochRecord: NearReaders.ReaderSlot?
     }
 
     /// Pins the current object. Copy the value and call ``leave(_:)`` immediately, without suspending or running user code in between.
     ///
-    /// A writer retires a replaced object only after swapping the pointer, so the near store keeps the object until this reader leaves.
+    /// A writer that replaces the object hands the old one to the near store, which frees it only after all current readers have left.
     @usableFromInline
     @inline(never)
     func enter() -> Hit {

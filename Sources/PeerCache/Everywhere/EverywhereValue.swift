@@ -24,8 +24,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var tasks: [UInt64: UInt64] = [:]
         /// The number of callers that have stopped waiting for this peer to join its cluster, and need the first value to be loaded now.
         var urgentWaiters = 0
-        /// The monotonic time, in nanoseconds, at which to stop waiting for the first local load. Readers then get the value from another
-        /// version of the application, which may lack some properties.
+        /// When to stop waiting for the first local load, in monotonic nanoseconds. From then on, readers get the value that another
+        /// version of the application loaded, even though it may lack some properties.
         var fallbackAt: Int64?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
@@ -94,7 +94,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         return stamp > .zero ? cluster.ageMilliseconds(of: stamp) : nil
     }
 
-    /// Returns the current object, retained. This is the slow path for a reader that cannot get an epoch record.
+    /// Returns the current object, retained. This is the slow path for a reader that cannot pin the object (see ``EverywhereReader``).
     func retainCurrentObject() -> UnsafeRawPointer {
         state.withLock { _ in
             UnsafeRawPointer(Unmanaged<AnyObject>.fromOpaque(currentObject.pointee.load(ordering: .acquiring)).retain().toOpaque())
@@ -177,8 +177,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         // Start the task under the lock, so that it cannot finish before it is registered.
         let isStarted = state.withLock { state in
             state.tasks[number] = loaders.start { [self] in
-                // Take the stamp inside the task, because the task may start late, and with an earlier stamp its result would lose to older
-                // data. The new stamp exceeds the current value's stamp, so that the result replaces that value.
+                // Take the stamp inside the task, because the task may start late. With an earlier stamp, this result could lose to a load
+                // that read older data. The stamp must also exceed that of the current value, so that the result replaces it.
                 let localStamp = self.state.withLock { $0.machine.latestStamp }
                 let stamp = cluster.makeStamp(above: localStamp)
                 do { self.handleLoadResult(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
@@ -191,8 +191,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     private func handleLoadResult(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
-        // Finish the load and store its result under one lock. Otherwise a concurrent `step()` would start another refresh of the old
-        // value.
+        // Mark the load as finished and store its result under one lock. Otherwise a concurrent `step()` could see the old value with no
+        // load running, and start another refresh.
         let (hadFailed, old): (Bool, UnsafeRawPointer?) = state.withLock { state in
             state.tasks[number] = nil
             let outcome = state.machine.loaded(number, under: stamp, now: cluster.clock.now())
@@ -231,7 +231,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
     }
 
-    /// Adopts a value if the state machine accepts it, and returns the old object for the caller to ``retire(_:)`` after unlocking.
+    /// Stores a value as the latest one, if the state machine accepts it. If this replaces the object that readers see, returns the old
+    /// object, which the caller must pass to ``retire(_:)`` after unlocking.
     /// - Parameter schema: The value's fingerprint on the instance that loaded it.
     private func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
         guard state.machine.accept(stamp, isComplete: schema == content.schema) else { return nil }
@@ -258,7 +259,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         case .everywhere(let bytes, let stamp, let schema):
             guard cluster.clock.accepts(stamp) else { return .none }
             guard let content = try? decode(bytes) else { return reportIncompatible(with: other) }
-            // Older PeerCache versions send no schema fingerprint, so `adopt` treats their values as incomplete if the type has properties.
+            // Older PeerCache versions send no schema fingerprint. `adopt` then assumes that the value may lack some properties.
             retire(state.withLock { adopt(content, stamp, schema: schema, &$0) })
             if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
                 cluster.logger.notice(
@@ -360,8 +361,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
         try await cluster.lifecycle.waitUntilStarted()
-        // If another instance's value supersedes this load, load again with a higher stamp. With clock skew, the other value may have been
-        // loaded earlier despite its later stamp.
+        // If a value from another instance has replaced our result, load once more with a higher stamp. If that instance's clock is ahead,
+        // its value may have been loaded before ours despite its later stamp.
         var confirmationTime = Self.ackTimeoutNanoseconds
         if try await loadClusterWide(within: &confirmationTime) { _ = try await loadClusterWide(within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {

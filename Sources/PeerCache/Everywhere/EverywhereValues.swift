@@ -13,7 +13,6 @@ final class EverywhereValues: Plugin {
 
     init(callers: RemoteCallers) { self.callers = callers }
 
-    /// All values, in registration order.
     var all: [EverywhereValue] { state.withLock { $0.all } }
 
     /// Returns the value with this name and type, creating it if necessary. An invalid value is returned but not registered.

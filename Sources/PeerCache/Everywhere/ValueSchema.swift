@@ -8,11 +8,11 @@ internal import PeerCacheEngine
 struct ValueSchema {
     /// The hashes of the properties seen so far, each in the form "Type.property".
     private var properties: Set<UInt64> = []
-    /// The types whose properties have all been seen, at any depth. Skipping their other values keeps large collections cheap.
+    /// The types whose properties have all been seen, at any depth. Further values of these types are skipped, to keep large arrays cheap.
     private var exhaustedTypes: Set<ObjectIdentifier> = []
     /// The types whose properties are in `properties`.
     private var recordedTypes: Set<ObjectIdentifier> = []
-    /// The visited objects. They are retained because a mirror may create temporary objects, whose addresses would be reused.
+    /// The visited objects. A mirror may create temporary objects, so retain them to keep a new object from reusing a visited address.
     private var objects: [ObjectIdentifier: AnyObject] = [:]
 
     private static let depthMax = 64
@@ -24,7 +24,7 @@ struct ValueSchema {
         return schema.properties.reduce(0, &+)
     }
 
-    /// Records a value's properties, and returns whether all properties that a value of its type can contain have been seen.
+    /// Records a value's properties. Returns true if other values of the same type cannot reveal any further properties.
     private mutating func visit(_ value: Any, depth: Int) -> Bool {
         let type = ObjectIdentifier(Swift.type(of: value))
         if exhaustedTypes.contains(type) { return true }

@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 
 /// Combines single-key loads into calls to a batch loader. A batch starts when it is full or no key has been added for a millisecond.
 ///
-/// Each key still has its own load and lease, so a removal invalidates only that key's result. Two strings that are equal in Swift but
+/// The cache still tracks each key's load separately, so a removal discards only that key's result. Two strings that are equal in Swift but
 /// differ in their bytes are different keys. They are loaded in separate calls, because the loader's dictionary cannot hold both.
 final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     typealias Loader = @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
@@ -16,7 +16,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         /// The bytes of the keys. Empty until the loader is called.
         var loadingKeys: Set<[UInt8]> = []
     }
-    /// The context in which a load was requested. Only loads with the same origin share a batch.
+    /// Where a load was requested, which may be inside another loader. Only loads with the same origin share a batch.
     private struct Origin: Hashable, Sendable {
         var depth: Int
         var privateLoads: PrivateLoads?
@@ -26,8 +26,9 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
     private struct State {
         var batches: [UInt64: Batch] = [:]
-        /// The batch that still accepts keys, for each origin. Reads made inside a loader must not share a batch with new requests. The
-        /// loader would then also wait for the reads that those requests make, and under steady traffic it would never finish.
+        /// The batch that still accepts keys, for each origin. A read made inside a loader must not join a batch of new requests. Otherwise
+        /// the loader would wait for those requests, whose own reads would join yet another batch. Under steady traffic, it would never
+        /// finish.
         var openBatches: [Origin: UInt64] = [:]
         var lastID: UInt64 = 0
 
@@ -46,7 +47,6 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     /// The maximum number of times that a batch pauses for more keys. This bounds the batch's delay while keys keep arriving.
     private static var pausesMax: Int { 10 }
 
-    /// - Parameter countMax: The maximum number of keys per loader call.
     init(countMax: Int, _ tasks: TaskOwner, _ loader: @escaping Loader) {
         (self.countMax, self.tasks, self.loader) = (max(1, countMax), tasks, loader)
     }

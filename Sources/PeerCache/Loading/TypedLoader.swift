@@ -19,14 +19,13 @@ struct PreviousValue<Value: Sendable> {
     let value: Value
     let found: FoundValue
 
-    /// Returns nil if the old value cannot be decoded.
     init?(_ found: FoundValue, _ codec: ValueCodec<Value>) {
         guard let value = try? codec.decode(found.bytes) else { return nil }
         (self.value, self.found) = (value, found)
     }
 
-    /// Returns the old value's tags if `bytes` encodes an equal value, and no tags otherwise. `bytes` is also compared with a new encoding
-    /// of the old value, because decoding can reorder a set's elements.
+    /// Returns the old value's tags if `bytes` encodes the same value, and no tags otherwise. Decoding can reorder a set's elements, so an
+    /// unchanged value may encode differently. `bytes` is therefore also compared with a fresh encoding of the old value.
     func tags(of bytes: ByteBuffer, _ codec: ValueCodec<Value>) -> ValueTags {
         !found.tags.isEmpty && (bytes == found.bytes || (try? codec.encode(value)) == bytes) ? found.tags : .empty
     }

@@ -11,7 +11,7 @@ extension ByteCache {
     /// Locks keys and reads them without running loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
     /// - Parameters:
     ///   - keys: The keys to lock, which must be distinct.
-    ///   - valueBytesMax: The limit on the total size of the values. If nil, only metadata is read, or nothing in a strict cache.
+    ///   - valueBytesMax: The limit on the total size of the values. Pass nil to read only metadata. A strict cache then reads nothing.
     ///   - deadline: The monotonic time at which to give up.
     /// - Returns: The locked keys, or nil if an owner runs a version without locks.
     package func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> LockedKeys? {
@@ -27,7 +27,7 @@ extension ByteCache {
         } catch let error as any CodedError { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    /// Waits for the transactions that are writing the keys, if the cache is strict. In other caches, the key's owner delays the read.
+    /// In a strict cache, waits until no transaction is writing the keys. Other caches need no wait, because the owner delays the read.
     package func waitToRead(_ keys: [[UInt8]]) async throws {
         let untyped = cache
         guard let voters = VoterLocks(untyped) else { return }
@@ -35,15 +35,16 @@ extension ByteCache {
         await voters.waitToRead(keys.map(untyped.key))
     }
 
-    /// Runs plain writes of a strict cache under the locks of their keys. In other caches the owner delays the writes itself.
+    /// In a strict cache, locks the keys while `write` runs, so that a plain write cannot land inside a transaction. Other caches need no
+    /// lock, because the key's owner delays the write.
     package func excludingTransactions<Result>(on keys: [[UInt8]], _ write: () async throws -> Result) async throws -> Result {
         guard cache.votes != nil else { return try await write() }
         func attempt() async throws -> LockedKeys? {
             let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
             return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
         }
-        // Make up to three short attempts, which together outlast a lock held by a stalled peer. A single long attempt would give this
-        // caller's own lock a long lease.
+        // Make up to three short attempts, which together outlast a lock held by a stalled peer. A lock's expiry depends on its deadline,
+        // so with one long attempt our own lock would block other callers for a long time if we stalled.
         var locked: LockedKeys?
         for attemptsLeft in (0..<3).reversed() where locked == nil {
             do { locked = try await attempt() } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
@@ -65,17 +66,17 @@ extension ByteCache {
         try await Deadline.limit(to: deadline, body)
     }
 
-    /// The cluster's current time. Once an owner has received a request sent after this call, its writes get later stamps.
+    /// The cluster's current time. Any request sent afterwards advances the owner's clock, so that owner's later writes get higher stamps.
     package var now: Stamp { Stamp(clock: cache.cluster.clock.reading(), origin: .max) }
 
-    /// Returns whether the keys are unchanged since `stamp`. If so, completed reads that began after `stamp` form a consistent snapshot.
+    /// Returns whether the keys are unchanged since `stamp`. If so, the values read since then form a consistent snapshot.
     ///
     /// Owners that are unreachable or run a version without locks are skipped, because locking their keys would fail too. The result is
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
         guard untyped.votes == nil, await validate(keys.map(untyped.key), since: stamp, untyped) else { return false }
-        // Also require an unchanged placement. If an owner has just left, it was not checked, and a replica may have served the read.
+        // The placement must be unchanged too. If an owner has just left, we did not check it, and a replica may have served the read.
         return !untyped.writes.gate.hasChanged(since: stamp)
     }
 
@@ -91,8 +92,8 @@ extension ByteCache {
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
-                        // Allow a full request timeout regardless of the command's deadline, because an owner that times out is assumed to
-                        // have failed.
+                        // Wait for a full request timeout, even past the command's deadline. An owner that times out is assumed to have
+                        // failed and is skipped, so a short timeout could skip a healthy owner.
                         let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
                         let message = untyped.message(.validate(since: stamp), body: batch.encoded)
                         switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {

@@ -31,7 +31,6 @@ struct LockReply {
         return buffer
     }
 
-    /// Returns nil if the bytes are malformed.
     init?(decoding buffer: ByteBuffer) {
         var buffer = buffer
         guard let limit = buffer.readInteger(as: UInt32.self) else { return nil }

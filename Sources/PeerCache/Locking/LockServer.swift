@@ -4,7 +4,7 @@ internal import PeerCacheEngine
 struct LockServer: Plugin {
     let callers: RemoteCallers
 
-    /// The longest wait that a caller can request, which also bounds the lock's lease.
+    /// The longest that a caller may ask to wait for a lock. This also bounds how long the lock lasts before it expires.
     private static let lockWaitMillisecondsMax: UInt64 = 60_000
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
@@ -66,8 +66,8 @@ struct LockServer: Plugin {
         if !isStarted { queue.endRequest(of: token) }
     }
 
-    /// Serves a request from ``VoterLocks``, regardless of this peer's placement. A request without a lock token takes no lock, and only
-    /// waits until the keys may be read.
+    /// Serves a lock request for a strict cache (see ``VoterLocks``), without checking that this peer is a voter for the keys. A request
+    /// with token 0 takes no lock, and only waits until the keys may be read.
     private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
         let queue = request.cache.updateQueue, reply = request.reply
         guard lock.token == 0 else {

@@ -3,8 +3,8 @@ package import PeerCacheEngine
 /// The keys of one cache that a transaction has locked at their owners, or at their voters if the cache is strict
 /// (`Protocol.md, "Key locks"`).
 ///
-/// This is two-phase locking. The caller locks and reads all keys, computes its result, and writes each changed key, which releases that key's
-/// lock. All callers lock owners and keys in the same order, so they cannot deadlock.
+/// This is two-phase locking. The caller locks and reads all keys, computes its result, and writes each changed key. Writing a key releases
+/// its lock. All callers lock owners and keys in the same order, so they cannot deadlock.
 package struct LockedKeys: Sendable {
     package enum Mode: Sendable {
         /// Reads the keys without locking them.
@@ -38,8 +38,8 @@ package struct LockedKeys: Sendable {
     /// placement change may be waiting for them.
     private struct Refused: Error {}
 
-    /// How long after the deadline of ``ByteCache/lock(_:_:valueBytesMax:until:)`` a caller may still begin to write. The rest of the
-    /// lock's lease is reserved for completing the writes.
+    /// How long after the deadline of ``ByteCache/lock(_:_:valueBytesMax:until:)`` a caller may still begin to write. This is half of the
+    /// time until the locks expire, which leaves the other half for completing the writes.
     package static let commitNanosecondsMax = KeyLock.graceNanoseconds / 2
 
     package private(set) var entries: [[UInt8]: Entry] = [:]
@@ -51,7 +51,8 @@ package struct LockedKeys: Sendable {
     private let start: (nanoseconds: Int64, stamp: Stamp)
     private var cluster: Cluster { cache.cluster }
 
-    /// Whether a ``PlacementGate`` may have expired a lock early. If so, the values may be inconsistent and the caller must discard them.
+    /// Whether an owner may have expired a lock early in order to move keys to another peer (see ``PlacementGate``). If so, the values may
+    /// be inconsistent and the caller must discard them.
     package var mayHaveExpiredEarly: Bool {
         guard lock.token != 0, cache.votes == nil else { return false }
         let gate = cache.writes.gate, timeout = gate.timeouts.withLock { $0.idle }
@@ -202,7 +203,7 @@ package struct LockedKeys: Sendable {
         )
     }
 
-    /// Counts each key of a strict cache as a hit or a miss, which locking alone does not do.
+    /// Records a hit or a miss for each key of a strict cache, because reading the keys under a lock does not update those metrics.
     package func countReads() { for (key, entry) in entries { cache.recordRead(cache.key(key), entry.source) } }
 
     /// Releases the remaining locks without waiting for a reply, because a lock also ends when its lease expires or its connection closes.
@@ -252,15 +253,16 @@ package struct LockedKeys: Sendable {
 
     /// Writes a key whose lock was lost, as a compare-and-set.
     ///
-    /// Call this only after writing all keys that are still locked, because it can wait for a takeover that is waiting for those locks.
+    /// Write all keys that are still locked first. This call may wait for the key to move to a new owner, and that move may in turn be
+    /// waiting for the remaining locks.
     /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
     package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
         guard let entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.cached != nil) else {
             return
         }
         func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
-            // Compare only stamps. Finding the new bytes, or a missing key after a removal, does not prove that the unacknowledged
-            // `writeIfLocked` was applied, because another client may have made the same change.
+            // Write only if the key's stamp is unchanged. Even if the key already has the state that we want, that does not prove that our
+            // unacknowledged `writeIfLocked` succeeded, because another client may have made the same change.
             if found?.stamp == entry.cached?.stamp { return (.write(content, preserving: preserved), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
             // The old value has expired. A new value that inherits its expiry would be expired too, so such a value is not written.

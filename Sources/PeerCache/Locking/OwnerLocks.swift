@@ -14,7 +14,8 @@ struct OwnerLocks {
     /// - Returns: The states of the keys that were read. The result is empty unless this peer serves all of `keys`.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [VersionedValue] {
         var values: [VersionedValue] = [], bytes = 0
-        // Check all keys up front. This requests every slot that is still being taken over, so the caller need not retry once per slot.
+        // Check every key, without stopping at the first failure. If a key's slot is still being transferred to this peer, the check
+        // prioritizes that transfer, so the caller does not have to retry once per slot.
         let routing = cluster.routing
         guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
         for key in keys {
@@ -39,7 +40,7 @@ struct OwnerLocks {
 
     /// Whether this peer serves the key, no transaction is about to write it, and it has not been written since `stamp`.
     func isUnchanged(_ key: HashedKey, since stamp: Stamp) -> Bool {
-        // Check the lock before the stamp, because a transaction writes the key first and releases the lock afterwards.
+        // Check the lock first. In the other order, a transaction could write the key and unlock it between the two checks, unnoticed.
         cache.replicator.isServing(key.hash) && !cache.updateQueue.blocksRead(of: key.bytes) && cache.knownStamp(key) <= stamp
     }
 }

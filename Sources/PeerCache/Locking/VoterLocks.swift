@@ -2,19 +2,19 @@ internal import PeerCacheEngine
 
 /// Takes and awaits the key locks of a strict cache, on behalf of ``LockedKeys`` and single-key commands (`Protocol.md, "Key locks"`).
 ///
-/// A key is locked at every reachable voter. Every read or write quorum overlaps every write quorum, so two conflicting commands share at
-/// least one voter, even if another is down or has just been replaced. The locks carry no data, and the quorum protocol ignores them.
+/// A key is locked at each of its voters (replicas) that is reachable. Every read or write quorum overlaps every write quorum, so two
+/// conflicting commands meet at one voter at least, even if another voter is down or has just been replaced. The locks carry no data, and
+/// the quorum protocol ignores them.
 struct VoterLocks: Sendable {
     /// The minimum number of peers at which a key is locked. With fewer, two peers that join at once could replace all of the lock holders.
     private static let votersMin = 3
-    /// How long a read waits for a voter. This is longer than the lease of an ordinary transaction.
+    /// How long a read waits for a voter. An ordinary transaction's locks expire before this time is up.
     private static let readTimeout = RequestTimeout(.seconds(6))
 
     let cache: UntypedCache
     let quorumSizes: QuorumSizes
     private var cluster: Cluster { cache.cluster }
 
-    /// Returns nil if the cache has no voters.
     init?(_ cache: UntypedCache) {
         guard let scheme = cache.quorumSizes else { return nil }
         (self.cache, self.quorumSizes) = (cache, scheme)
@@ -24,7 +24,7 @@ struct VoterLocks: Sendable {
         routing.replicas(key.hash, copies: max(quorumSizes.copies, Self.votersMin))
     }
 
-    /// Groups keys by the peers that hold their locks. Peers and keys are in lock order.
+    /// Groups keys by the peers at which they are locked. Peers and keys are sorted, so that all callers lock them in the same order.
     func groupedByVoter(_ keys: [HashedKey], _ routing: Routing) -> [(voter: PeerID, keys: [HashedKey])] {
         var groups: [PeerID: [HashedKey]] = [:]
         for key in keys.sorted(by: { $0.bytes.lexicographicallyPrecedes($1.bytes) }) {
@@ -56,7 +56,7 @@ struct VoterLocks: Sendable {
 
     /// Waits for the transactions that are writing the keys, so that a following read cannot see a partly applied transaction.
     ///
-    /// A transaction holds its locks at all reachable voters, so answers from a majority are enough, and a stalled voter causes no delay.
+    /// A transaction holds its locks at all reachable voters, so it is enough to hear from a majority. One stalled voter causes no delay.
     func waitToRead(_ keys: [HashedKey]) async {
         // Remove duplicate keys, because they would count one voter's answer twice.
         let keys = Set(keys.map(\.bytes)).map(cache.key), routing = cluster.routing

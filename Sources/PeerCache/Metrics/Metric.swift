@@ -22,7 +22,8 @@ struct Metric: Sendable {
     /// The name of the label that this metric has in addition to `cluster` and `cache`.
     var label: String?
     var source: Source
-    /// Process metrics have no prefix or labels, and appear only on `/metrics` because other libraries report them to swift-metrics.
+    /// Whether this is a process metric, such as CPU time. These have no prefix or labels. They appear only on `/metrics`, because other
+    /// libraries already report them to swift-metrics.
     var isProcessMetric = false
 
     var fullName: String { isProcessMetric ? name : Self.prefix + name }

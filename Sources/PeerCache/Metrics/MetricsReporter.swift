@@ -1,7 +1,8 @@
 internal import PeerCacheEngine
 internal import CoreMetrics
 
-/// Reports ``Metric/all`` to swift-metrics every second, with counters as increments and histograms as proportionally sampled durations.
+/// Reports ``Metric/all`` to swift-metrics every second. A counter is reported as its increase since the last report. A histogram is
+/// reported as a limited number of durations with the same distribution.
 final class MetricsReporter: Sendable {
     private struct Key: Hashable {
         let metric: Int
@@ -67,8 +68,8 @@ final class MetricsReporter: Sendable {
         state.withLock { state in
             state.round += 1
             for (index, metric, sample) in samples { report(index, metric, sample, &state) }
-            // Destroy the series of departed peers, which would otherwise accumulate with every deploy. Keep a series for one extra report,
-            // because it may belong to a cache that was registered after the statistics were captured.
+            // Destroy the series that no longer have samples. Otherwise those of departed peers would accumulate with every deploy. Wait
+            // one extra report first, because a series may belong to a cache that was registered after `stats` was captured.
             for (key, entry) in state.handlers where entry.round + 1 < state.round {
                 entry.handler.destroy()
                 state.handlers[key] = nil
@@ -119,7 +120,8 @@ extension MetricsReporter.Handler {
     /// Returns the increase since the last report. A lower total means that the counter was reset by a new connection.
     private static func delta(_ reported: UInt64, _ total: UInt64) -> UInt64 { total >= reported ? total - reported : total }
 
-    /// Records the midpoint of each bucket in proportion to its count, and at least once for every non-empty bucket.
+    /// Records each histogram bucket's midpoint on `timer`, once per counted duration. If that would exceed `durationsMax`, the counts are
+    /// scaled down, but every non-empty bucket is still recorded at least once.
     private static func record(_ increase: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {
         let total = increase.reduce(0, &+)
         if total == 0 { return }

@@ -25,7 +25,6 @@ final class PeerMetrics: Sendable {
         labels = MetricLabels([("cluster", configuration.cluster)] + (region.isEmpty ? [] : [("region", region)]))
     }
 
-    /// Records a sample for the admin page. Called every ten seconds.
     func recordSample(_ stats: PeerStatistics) {
         recent.recordSample(stats)
         redisPorts.sample()

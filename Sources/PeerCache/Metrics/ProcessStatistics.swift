@@ -11,13 +11,11 @@ internal import Darwin
 /// This process's resource usage, for the metrics page. A property is nil if the platform does not report it.
 /// Creating an instance reads the current usage, which takes O(open files) time.
 struct ProcessStatistics: Sendable {
-    /// The CPU time in user and system mode, in seconds.
     let cpuSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
     let residentBytes: Int? = ProcessStatistics.currentResidentBytes
     let openFiles: Int? = FileDescriptors.countOpen()
     let openFilesMax: Int? = FileDescriptors.limit
 
-    /// The process's resident memory, in bytes.
     static var currentResidentBytes: Int? {
         #if os(Linux)
         residentPages.map { $0 * Int(sysconf(CInt(_SC_PAGESIZE))) }

@@ -1,14 +1,15 @@
 internal import PeerCacheEngine
 
-/// Hosts the primary-backup caches that only other peers have registered, so that this peer stores and serves its share of their keys
-/// without a loader. A peer announces its caches before it uses them, on every new connection and whenever it registers one.
+/// Hosts the primary-backup caches that other peers have registered but this peer has not. This peer then stores and serves its share of
+/// their keys, without a loader. It learns about them from announcements, which a peer sends on every new connection and whenever it
+/// registers a cache, before using that cache.
 struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
     /// Registers a cache without a loader. Returns nil on an observer, which stores nothing.
     let register: @Sendable (String, CacheOptions, CacheTypes) -> UntypedCache?
 
-    /// Announces caches on a connection. `isRelayed` marks caches that are forwarded for an observer, which connects to only a few peers.
+    /// Announces caches on a connection. Set `isRelayed` to pass on an observer's caches, because an observer connects to only a few peers.
     private static func announce(_ caches: [UntypedCache], to connection: PeerConnection, isRelayed: Bool = false) {
         // Observers store no values, so they have nothing to host.
         guard connection.role == .peer else { return }
@@ -29,8 +30,8 @@ struct CacheHosting: Plugin {
             staleFor: Duration(milliseconds: cache.staleMilliseconds))
         guard (try? options.validate(cache: name)) != nil, options.quorumSizes == nil else { return nil }
         let known = caches[name]
-        // Register a known cache again only if it is hosted for other peers and a peer directly announces different types for it, which
-        // means that a deploy is changing the types.
+        // A known cache is registered again in one case only: a deploy is changing its types. In that case we merely host the cache, and a
+        // peer announces different types for it first-hand, not as a relay.
         if let known, !known.types.isHosted || known.types == types || cache.isRelayed { return nil }
         let hosted = register(name, options, types)
         return known == nil && hosted?.failure == nil ? hosted : nil
@@ -43,8 +44,8 @@ struct CacheHosting: Plugin {
         let announced = try? WireCaches.read(message.body)
         for cache in announced ?? [] {
             let hosted = host(cache)
-            // Adopt the announced `replaces` option only for a cache that is hosted for other peers. A cache that this process registered
-            // follows its own options, so that a deploy that removes the option also ends the link between the two caches.
+            // Adopt the announced `replaces` option only if we merely host the cache. If this process registered the cache itself, its own
+            // options apply. Otherwise a deploy that removes the option could not end the link between the two caches.
             if let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty,
                 let known = cache.name.withUnsafeBytes({ caches[$0] }), known.types.isHosted, known.name != replaced
             {

@@ -8,7 +8,7 @@ extension CachePeer {
             _ = cluster.clock.detectSuspension()
             if cluster.clock.suspendedNanoseconds != suspended {
                 let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds), duration = suspended - before
-                // The near cache's clock did not advance while the process was suspended.
+                // The near cache's clock stood still while the process was suspended, so its entries may be older than they appear.
                 engine.coherence.near.markPossiblyStale(Slot.all)
                 engine.replicator.lease.update { $0.discardRenewals(suspendedFor: duration, now: $1) }
             }

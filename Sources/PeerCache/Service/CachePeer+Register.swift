@@ -11,7 +11,7 @@ extension CachePeer {
             // Register in the store outside the registry's lock, because doing so may evict entries. Concurrent calls get the same index.
             do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { failure = error }
         }
-        // A peer without a network needs no voters, because there a primary-backup cache gives the same guarantees as a strict cache.
+        // A standalone test peer runs a strict cache as primary-backup, without voters. On a single peer, the guarantees are the same.
         let votes = failure == nil && !cluster.lifecycle.isAlone ? options.quorumSizes.flatMap { voters.votes(of: $0) } : nil
         let secret = hashKey.hashSecret(cache: name)
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in

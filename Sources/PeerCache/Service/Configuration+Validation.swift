@@ -13,7 +13,6 @@ struct ValidatedConfiguration {
 }
 
 extension CachePeerConfiguration {
-    /// The minimum value of ``memory``.
     static let memoryBytesMin = 2 * 1024 * 1024
 
     /// Validates all settings and derives the components' configurations. An error names the property, its value and the allowed values.
@@ -114,13 +113,13 @@ extension CachePeerConfiguration {
             transport.limits.valueBytesMax = valueBytesMax
             // This limit is per connection. 1 MiB is enough for fifty callers with 10 kB values, including replication.
             transport.limits.outboundBytesMax = max(memory.bytes / 16, 2 * valueBytesMax, 1 << 20)
-            // The two limits for large values are independent of `memory`, because any additional values would only wait in the buffer.
+            // The two limits on large values in transit do not grow with `memory`, because additional values would only wait in the buffer.
             transport.limits.largeBytesMax = 2 * valueBytesMax
             transport.limits.assemblyBytesMax = 3 * valueBytesMax
             transport.limits.requestsMax = limits.requestsPerPeerMax
             var replica = ReplicaConfiguration()
             replica.transferBytesPerSecond = transferRate.bytes
-            // Strict caches require `minimumPeers`. If it is nil, pass an unreachable count so that the voters never bootstrap.
+            // Strict caches require `minimumPeers`. If it is nil, pass a count that is never reached, so that they never become available.
             var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)
             voters.resetAfter = strictResetAfter
             return ValidatedConfiguration(
@@ -173,7 +172,7 @@ extension CachePeerConfiguration.Discovery {
             let addresses = try Self.parse(texts)
             return { try await AddressResolver.addresses(of: addresses) }
         case .dns(let name, let port):
-            // A single colon separates a port; an IPv6 address has more.
+            // Reject a name with exactly one colon, because it includes a port. An IPv6 address has more colons.
             guard !name.isEmpty, name.count(where: { $0 == ":" }) != 1, let port = UInt16(exactly: port), port > 0 else {
                 throw PeerCacheError(
                     .invalidConfiguration,

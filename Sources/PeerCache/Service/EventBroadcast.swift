@@ -85,7 +85,6 @@ private final class Subscriber: Sendable {
         reader?.resume(returning: events.first)
     }
 
-    /// Waits for the next event. Returns nil once the stream has ended.
     func next() async -> PeerEvent? {
         await withUnsafeContinuation { continuation in
             let (event, hasEnded): (PeerEvent?, Bool) = state.withLock { state in

@@ -24,8 +24,8 @@ struct MemoryCeiling: Equatable {
         return ceiling
     }
 
-    /// Returns the files that may contain a memory limit for each cgroup and its ancestors. The caller skips missing files. They are
-    /// common, because a container often sees its own cgroup as the root regardless of its path on the host.
+    /// Returns the files that may contain a memory limit for each cgroup and its ancestors. Many of them may not exist, because a container
+    /// often sees its own cgroup as the root, regardless of its path on the host. The caller skips those files.
     /// - Parameter groups: Lines of the form `number:controllers:path`. cgroup v2 has one line, with the number 0 and no controllers.
     private static func files(groups: String) -> [String] {
         groups.split(separator: "\n").flatMap { line -> [String] in

@@ -2,7 +2,7 @@
 internal import Logging
 
 extension Settings {
-    /// Every setting of the library and of the `peercache-node` program. An application often shares its environment with that program.
+    /// The names of all settings. Those of `peercache-node` are included, because an application often shares its environment with a node.
     package static let names = [
         "bind", "advertise", "peers", "dns", "cluster", "name", "zone", "role", "minimumPeers", "secret", "secretFile", "acceptedSecret",
         "acceptedSecretFile", "hashKey", "hashKeyFile", "tlsCertificate", "tlsKey", "tlsRoots", "tlsNames", "memory", "valueMax", "admin",
@@ -10,7 +10,7 @@ extension Settings {
         "copies", "ttl", "hideKeys", "logLevel",
     ]
 
-    /// Variables used by this package's manifest, scripts and tests, without the prefix. For example, `BENCH` covers `BENCH_SECRET`.
+    /// The variables that this package's manifest, scripts and tests use. Each entry is a prefix: `BENCH` covers `PEERCACHE_BENCH_SECRET`.
     private static let developmentVariables = [
         "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "OPTIMIZE",
         "PAGES", "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
@@ -31,8 +31,8 @@ extension Settings {
         }
     }
 
-    /// Throws if a value contains the following lines of an environment file. swift-configuration does not split such a file at CRLF, so
-    /// the first variable would swallow all others, and an error about its value would print their secrets.
+    /// Throws if an environment file has Windows line endings (CRLF). swift-configuration does not split such a file into lines, so the
+    /// first variable's value contains all later variables. An error message about that value would print their secrets.
     func checkLineEndings() throws(PeerCacheError) {
         for name in Self.names {
             guard let text = rawText(name, isSecret: true), text.contains("\r\n") || text.contains("\r"),
@@ -53,7 +53,6 @@ extension Settings {
         return developmentVariables.contains { (variable + "_").hasPrefix("PEERCACHE_\($0)_") }
     }
 
-    /// The upper-case letters and digits of a name.
     private static func normalized(_ variable: String) -> [Character] { Array(variable.uppercased().filter { $0.isLetter || $0.isNumber }) }
 
     /// Returns the known variable that differs only by a typo or, failing that, a variable that ends in the same word.

@@ -7,11 +7,11 @@ extension Settings {
         /// Keeps the mark and logs a warning. Other peers may have read the same file, and the secret must match theirs.
         case significant
         case removed
-        /// Keeps the mark without a warning, because the consumer accepts the secret with and without it.
+        /// Keeps the mark without a warning. Use this if the code that checks the secret accepts it both with and without the mark.
         case tolerated
     }
 
-    /// Reads a secret from the file given by the setting `name` + `File`, or else from the setting `name` itself.
+    /// Reads a secret such as `adminToken`. If the matching file setting (`adminTokenFile`) is set, the secret is read from that file.
     package func secret(_ name: String, byteOrderMark: ByteOrderMark = .significant) throws(PeerCacheError) -> String? {
         guard let (text, origin) = try secretText(name) else { return nil }
         let hasMark = text.unicodeScalars.first == SettingText.byteOrderMark
@@ -44,7 +44,7 @@ extension Settings {
         let bytes: [UInt8]
         do { bytes = try SmallFile.readText(path) } catch {
             let advice = "it cannot be read (\(error)); write the path of a file that this user may read"
-            // The value may be the secret itself, given by mistake, so it is shown only if it looks like a path.
+            // The user may have given the secret itself instead of a path, so print the value only if it looks like a path.
             let isPath = ["/", "./", "../", "~/"].contains { path.hasPrefix($0) } && !path.contains { "+=".contains($0) }
             throw isPath
                 ? invalidValueError(file, advice)

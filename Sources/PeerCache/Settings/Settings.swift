@@ -162,7 +162,8 @@ package struct Settings: Sendable {
         text.contains("@") || text.contains("://") || text.lowercased().contains("password=") ? "(redacted)" : "\"\(text)\""
     }
 
-    /// Names a setting for messages, as `--secret-file (PEERCACHE_SECRET_FILE)`, or with `peercache.secretFile` if there are no options.
+    /// Names a setting for messages, as in `--secret-file (PEERCACHE_SECRET_FILE)`. A program without command-line options gets
+    /// `peercache.secretFile` in place of `--secret-file`.
     package func displayName(_ name: String) -> String {
         "\(options == nil ? "peercache.\(name)" : Self.option(name)) (\(Self.variable(name)))"
     }

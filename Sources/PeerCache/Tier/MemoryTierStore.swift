@@ -5,7 +5,6 @@ internal import PeerCacheTransport
 public final class MemoryTierStore: TierStore {
     private struct Item {
         var value: [UInt8]
-        /// The monotonic expiry time, or nil if the item never expires.
         var expiresAt: Duration?
     }
     private let items = Lock<[[UInt8]: Item]>([:])

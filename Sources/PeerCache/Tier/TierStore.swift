@@ -4,8 +4,10 @@
 /// ``MemoryTierStore`` is an example, and `checkTierStore` in `PeerCacheTesting` tests an implementation.
 ///
 /// An operation that exceeds the tier's timeout is cancelled and counts as failed. After a failure, the peer pauses and calls ``connect()``
-/// before any other operation. Until then, it works without the store and tracks the writes that the store has missed. About once per
-/// second, one peer reads the watermark entry of every cache, so that a store that evicts rarely read entries keeps them.
+/// before any other operation. Until then, the peer works without the store and tracks the writes that the store has missed.
+///
+/// Each cache also has a *watermark* entry, which marks all older entries as invalid. One peer reads the watermarks about once per second,
+/// so that the store does not evict them as unused.
 public protocol TierStore: Sendable {
     /// Connects to the store. Called before the first operation and after each failure. No other method may switch to another server.
     ///
