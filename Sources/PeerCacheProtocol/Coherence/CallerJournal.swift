@@ -30,11 +30,11 @@ package struct CallerJournal: Sendable {
         self.bytesMax = bytesMax
     }
 
-    /// Whether a cache's writes must be journaled. A replica that has not acknowledged a write may become the owner with an older value.
+    /// Whether a cache needs the journal. If a write can return before all replicas have it, a replica that missed it may become the owner.
     package static func isNeeded(ackedBy: Int, copies: Int) -> Bool { ackedBy < copies }
 
-    /// Whether an entry's replay is complete once an owner acknowledges it. A member without a lease may be cut off from the majority
-    /// together with that owner, so such a member must also replay the entry to the owner's successor.
+    /// Whether a replayed entry can be forgotten once an owner acknowledges it. If this member has no ownership lease, both it and that
+    /// owner may be cut off from the majority, so the entry must be replayed to the next owner too.
     package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool { isObserver || holdsLease }
 
     /// Returns the owners that have entries, in ID order and wrapping around. The order starts after `last`, or at the lowest ID.
@@ -59,8 +59,8 @@ package struct CallerJournal: Sendable {
         for entry in entries where entry.stamp.clock > clock { _ = record(entry, at: owner) }
     }
 
-    /// Removes and returns the entries to replay. Normally these are the entries of departed owners. If this peer's lease has lapsed, all
-    /// entries are returned, because a partition may have kept their owners' last writes from reaching the majority.
+    /// Removes and returns the entries to replay, which are normally those of owners that have left. If this peer's ownership lease has
+    /// lapsed, it returns all entries, because a partition may have kept any owner's last writes from reaching the majority.
     package mutating func takeEntriesToReplay(holdsLease: Bool, generation: UInt64, isPresent: (PeerID) -> Bool) -> [Entry] {
         let hasLapsed = !holdsLease || generation != leaseGeneration
         leaseGeneration = generation

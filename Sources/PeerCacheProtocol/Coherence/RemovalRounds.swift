@@ -20,7 +20,7 @@ package struct RemovalRounds: Sendable {
     private var members: [PeerID] = []
     private var acknowledged: Set<PeerID> = []  // Used only for lookups.
 
-    /// - Parameter hasAllClocks: Whether the stamp was minted after every member had reported its clock.
+    /// - Parameter hasAllClocks: Whether the stamp was created after every member had reported its clock.
     package init(stamp: Stamp, hasAllClocks: Bool) { (self.stamp, self.hasAllClocks) = (stamp, hasAllClocks) }
 
     /// Whether a member may acknowledge a removal.
@@ -43,7 +43,8 @@ package struct RemovalRounds: Sendable {
     package mutating func end(placement digest: UInt64, makeStamp: () -> Stamp) -> Step {
         guard placement == digest, !members.contains(where: isWaiting) else { return .retry }
         if hasAllClocks { return .done }
-        // A member that did not report its clock may have newer writes. Its acknowledgement advanced our clock, so a new stamp covers them.
+        // A member that did not report its clock may have writes newer than the stamp. Its acknowledgement has since advanced our clock, so
+        // repeat the removal with a new stamp, which covers those writes.
         (stamp, hasAllClocks, placement) = (makeStamp(), true, nil)
         return .restamped
     }

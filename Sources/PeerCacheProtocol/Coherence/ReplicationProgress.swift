@@ -7,7 +7,8 @@ package struct ReplicationProgress: Sendable {
     package private(set) var replicatedThrough: UInt64 = 0
     /// The clock reading at which the running round began, or `nil` if no round is running.
     private var round: UInt64?
-    /// Two buffers that count unfinished writes and the slots sent to each replica. New writes use `bufferIndex`; the round uses the other.
+    /// The number of unfinished writes, and the slots sent to each replica. Both are double-buffered: new writes go into the buffer at
+    /// `bufferIndex`, while the running round checks the other buffer.
     private var writers = [0, 0]
     private var sent: [[PeerID: SlotSet]] = [[:], [:]]
     private var bufferIndex = 0
@@ -18,7 +19,7 @@ package struct ReplicationProgress: Sendable {
 
     package init() {}
 
-    /// Registers a write. Call this before minting the write's stamp.
+    /// Registers a write. Call this before creating the write's stamp.
     /// - Returns: The index to pass to ``willSend(_:slot:to:)`` and to ``endWrite(_:)``, which must be called for every write.
     package mutating func beginWrite() -> Int {
         writers[bufferIndex] += 1
@@ -30,10 +31,11 @@ package struct ReplicationProgress: Sendable {
         for replica in replicas { sent[bufferIndex][replica, default: SlotSet()].insert(slot) }
     }
 
-    /// Records that the write has been sent, so that it reaches the replicas before any later message.
+    /// Records that the write has been sent. Any message sent from now on reaches the replicas after the write.
     package mutating func endWrite(_ bufferIndex: Int) { writers[bufferIndex] -= 1 }
 
-    /// Begins a round, unless one is running or there is nothing to confirm. Mint `clock` just before, so later writes get higher stamps.
+    /// Begins a round, unless one is running or there is nothing to confirm.
+    /// - Parameter clock: A clock reading taken just before this call, so that all later writes get higher stamps.
     package mutating func beginRound(clock: UInt64) {
         guard round == nil, writers[bufferIndex] > 0 || !sent[bufferIndex].isEmpty || didLastRoundFail else { return }
         round = clock

@@ -28,7 +28,7 @@ package struct EverywhereMachine: Sendable {
     package enum Effect: Hashable, Sendable {
         /// Send this instance's stamp to the peer, take the returned value if it is newer, and call ``answered(by:_:now:)``.
         case compare(PeerID)
-        /// Mint a stamp, run the loader, and call ``loaded(_:under:now:)``.
+        /// Create a stamp, run the loader, and call ``loaded(_:under:now:)``.
         case load(number: UInt64)
         /// The load has timed out and counts as failed.
         case timeOut(number: UInt64)
@@ -42,7 +42,7 @@ package struct EverywhereMachine: Sendable {
         case behind
         /// Both instances have the same stamp. `isAcknowledged` is true if they also see the same members and this instance's value is complete.
         case same(isAcknowledged: Bool)
-        /// The sender is not a known member yet. Only known members get a value, because ``isEverywhere(_:)`` relies on that.
+        /// The sender is not a known member yet. It gets no value, because ``isEverywhere(_:)`` assumes that only known members have one.
         case unknownMember
     }
 
@@ -95,7 +95,6 @@ package struct EverywhereMachine: Sendable {
         var retryAt = Int64.min
         var pollAt = Int64.min
 
-        /// Whether the member is excluded from the protocol for this value.
         var isExcluded: Bool { isUnregistered || isIncompatible }
 
         /// Clears the exclusion and the backoff, so that the member is contacted again.
@@ -117,7 +116,7 @@ package struct EverywhereMachine: Sendable {
     static let reloadDelayNanoseconds: Int64 = 1_000_000_000
     /// Bounds the loads that pile up while the data source hangs.
     static let runningMax = 8
-    /// How long each instance waits for its predecessor in the ranking before it loads. The loader may be failing on only one instance.
+    /// The extra delay before a load for each position in the ranking. The others load too, in case only the leader's loader is failing.
     static let leaderFallbackNanoseconds: Int64 = 10_000_000_000
 
     private let seed: UInt64
@@ -126,7 +125,7 @@ package struct EverywhereMachine: Sendable {
     package private(set) var latestStamp = Stamp.zero
     /// The stamp of the value that readers see. It differs from ``latestStamp`` only while versions with different fields run together.
     package private(set) var visibleStamp = Stamp.zero
-    /// The highest `latestStamp` so far for which readers have seen a complete value that is at least as new.
+    /// The highest stamp that this instance may acknowledge, because its readers see a complete value that is at least that new.
     private var completeStamp = Stamp.zero
     private var members: Members?
     /// The electable members in hash order. `ranked` omits the excluded ones.
@@ -138,7 +137,7 @@ package struct EverywhereMachine: Sendable {
     private var lastLoadedStamp = Stamp.zero
     /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
-    /// After a failure, only reloads start a load before this time.
+    /// After a load fails, no new load starts before this time unless a caller requests a reload.
     private var loadRetryAt = Int64.min
     /// The number of the load that reloads are waiting for, and the count of waiting reloads.
     private var awaitedLoad: UInt64 = 0, waitingReloads = 0
@@ -157,7 +156,7 @@ package struct EverywhereMachine: Sendable {
         var updated: [PeerID: MemberState] = [:]
         for id in new.others {
             updated[id] = others[id] ?? MemberState()
-            // Poll now. A member may have fallen behind when a peer died or returned, and a deploy can add members that have the value.
+            // Poll now, because a member may have missed a value when a peer died or returned, and a newly deployed member may have one.
             updated[id]?.pollAt = .min
             updated[id]?.readmit()
         }
@@ -176,8 +175,8 @@ package struct EverywhereMachine: Sendable {
     /// The first participating member in hash order. Instances may briefly disagree about it, which only costs an extra load.
     package var leader: PeerID? { ranked.first }
 
-    /// The membership digest to send with a comparison. The receiver treats a matching digest as an acknowledgement of this instance's
-    /// stamp, so the digest is inverted until local readers see the value with that stamp.
+    /// The membership digest to send with a comparison. A matching digest tells the receiver that our readers see the value with our stamp.
+    /// While that is not true yet, the digest is inverted so that it cannot match.
     package var digest: UInt64 { members.map { completeStamp < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
 
     // MARK: Steps
@@ -186,7 +185,7 @@ package struct EverywhereMachine: Sendable {
     package mutating func step(now: Instant) -> [Effect] {
         guard let members else { return [] }
         let leader = leader, isLeader = leader == members.me, nanoseconds = now.nanoseconds
-        // If only this instance cannot reach the leader, it polls the next member in the ranking instead.
+        // The leader may be unreachable from this instance alone. In that case, poll the next reachable member in the ranking.
         let fallbackLeader = isLeader ? nil : ranked.first { others[$0]?.failureCount == 0 }
         var effects: [Effect] = []
         if searchDeadline == nil { searchDeadline = nanoseconds &+ Self.searchNanoseconds }
@@ -307,7 +306,8 @@ package struct EverywhereMachine: Sendable {
 
     // MARK: Loading
 
-    /// - Parameter stamp: The stamp minted just before the loader started, so that a later load wins, or `nil` if the load failed.
+    /// Records that a load has finished.
+    /// - Parameter stamp: The load's stamp, or `nil` if it failed. Create the stamp just before the loader starts, so a later load wins.
     package mutating func loaded(_ number: UInt64, under stamp: Stamp?, now: Instant) -> LoadOutcome {
         guard let index = loads.firstIndex(where: { $0.number == number }) else { return .obsolete }
         let load = loads.remove(at: index)
@@ -352,8 +352,8 @@ package struct EverywhereMachine: Sendable {
 
     /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).
     ///
-    /// This includes instances that joined during the load. If member A gave new instance B an older value, then A's membership digest
-    /// includes B. A's digest therefore matches ours only after we have learned of B too.
+    /// This includes instances that joined during the load. Suppose that member A gave an older value to a new instance B. A can
+    /// acknowledge only if it sees the same members as we do, so by then we know of B and wait for B too.
     package func isEverywhere(_ number: UInt64) -> Bool {
         lastSuccessfulLoad >= number && completeStamp >= lastLoadedStamp
             && others.values.allSatisfy { $0.isExcluded || $0.knownStamp.map { $0 >= lastLoadedStamp } ?? false }

@@ -21,21 +21,21 @@ package typealias WaiterID = UInt64
 
 /// Coalesces misses, so that each key has one load with any number of waiters. The loading peer carries out the returned effects.
 ///
-/// A caller joins a running load only if the load began after the key last changed. Otherwise a new load starts, and the old load continues
-/// for its waiters. The old result cannot be stored, because its lease is below the key's latest known stamp.
+/// Each load is identified by its *lease*, a stamp that is taken when the load starts. A caller joins a running load only if the key has
+/// not changed since then. Otherwise a new load starts. The old load still answers its waiters, but its result is too old to be stored.
 ///
-/// Waiters that have their own loader are preferred for querying the data source. One such waiter holds the lease at a time, and the lease
-/// passes to the next if the holder leaves. After half of the load timeout, a second waiter is granted the lease too.
+/// If a waiter has its own loader, it is granted the lease and queries the data source itself. If that waiter leaves, the lease passes to
+/// the next such waiter. After half of the load timeout, a second waiter is granted the lease too, in case the first is slow.
 package struct LoadCoalescer: Sendable {
     package enum Input: Sendable {
         /// A read missed. `lease` is a new stamp that is used if a load starts. If `continuesWithoutWaiters` is true, the load keeps
         /// running after all waiters have left. `canLoad` is true if the waiter has its own loader.
         case miss(
             LoadKey, waiter: WaiterID, lease: Stamp, latestKnownStamp: Stamp, continuesWithoutWaiters: Bool = false, canLoad: Bool = false)
-        /// A cached value should be reloaded in the background. If a joinable load is already running, that load is marked to continue
-        /// without waiters instead. The input is ignored for a while after a refresh of the key has failed.
+        /// A cached value should be reloaded in the background. If the key is already loading, that load serves as the refresh, and
+        /// continues even if its waiters leave. After a failed refresh, this input is ignored for a while.
         case refresh(LoadKey, lease: Stamp, latestKnownStamp: Stamp)
-        /// The load found no cached value and must query the data source. `hasLoader` says whether this peer can do so if no waiter can.
+        /// The load found no cached value and must query the data source. `hasLoader` is true if this peer has a loader to fall back on.
         case needsDataSource(lease: Stamp, hasLoader: Bool)
         /// The leaseholder has delivered its result. If `waiter` is given, it waits for the load to finish.
         case delivered(by: WaiterID, waiter: WaiterID?)
@@ -75,11 +75,11 @@ package struct LoadCoalescer: Sendable {
     private struct Load: Sendable {
         let key: LoadKey
         let start: Instant
-        /// Whether the load continues without waiters.
         var continuesWithoutWaiters = false
         /// This is a set because thousands of waiters may be cancelled at once. IDs increase, so sorting restores the arrival order.
         var waiters: Set<WaiterID>
-        /// The waiters that can load, in arrival order, starting at `nextLoadingWaiter`. The array may still contain waiters that have left.
+        /// A queue of the waiters that have their own loader. Its head is at `nextLoadingWaiter`, and it may include waiters that have
+        /// left.
         var loadingWaiters: [WaiterID] = []
         var nextLoadingWaiter = 0
         var grants: Grants?
@@ -93,7 +93,6 @@ package struct LoadCoalescer: Sendable {
             loadingWaiters.append(waiter)
         }
 
-        /// Removes and returns the next waiter that can load.
         mutating func takeLoadingWaiter() -> WaiterID? {
             while nextLoadingWaiter < loadingWaiters.count {
                 nextLoadingWaiter += 1
@@ -112,7 +111,7 @@ package struct LoadCoalescer: Sendable {
         var leaseholders: Set<WaiterID> = []
     }
 
-    /// The lease of each key's joinable load.
+    /// For each key, the lease of the load that new callers may join.
     private var joinableLeases: [LoadKey: Stamp] = [:]
     private var loads: [Stamp: Load] = [:]
     private var leases: [WaiterID: Stamp] = [:]
@@ -131,7 +130,6 @@ package struct LoadCoalescer: Sendable {
         self.waitersMax = waitersMax
     }
 
-    /// The number of running loads.
     package var count: Int { loads.count }
 
     /// - Parameter stamp: The key's latest known stamp.
@@ -242,7 +240,6 @@ package struct LoadCoalescer: Sendable {
         effects.append(.noWaiterCanLoad(lease: lease))
     }
 
-    /// Grants the lease to a second waiter if the first is slow.
     private mutating func grantSecondLease(_ lease: Stamp, _ now: Instant, _ effects: inout [Effect]) {
         guard let second = loads[lease]?.grants?.secondLeaseAt, second <= now, let waiter = loads[lease]?.takeLoadingWaiter() else {
             return

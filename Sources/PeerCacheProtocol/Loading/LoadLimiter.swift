@@ -31,7 +31,6 @@ package struct LoadLimiter: Sendable {
         return next - 1
     }
 
-    /// Records that a load has finished.
     package mutating func ended() {
         running -= 1
         concurrency = min(maxConcurrency, concurrency + 1)

@@ -32,7 +32,7 @@ package struct CallerOperation: Sendable {
         case started
         /// The peer does not own the key, or does not serve its slot yet. `hasSamePlacement` is true if it has the same placement.
         case refused(hasSamePlacement: Bool)
-        /// This peer owns the key but is not authoritative, and waiting for that to change is not worthwhile.
+        /// This peer owns the key but cannot serve it authoritatively, and the caller should not wait until it can.
         case notAuthoritative
         /// No response arrived. `mayHaveWritten` is true if the request could have changed the key.
         case unanswered(TransportFailure, mayHaveWritten: Bool = false)
@@ -56,12 +56,12 @@ package struct CallerOperation: Sendable {
     }
 
     private static let millisecond: Int64 = 1_000_000
-    /// The lower bound on an operation's timeout. A takeover needs a few round trips, so a very short `requestTimeout` would fail every
-    /// call during a takeover. This is also how long a read waits for a takeover before it runs its own loader.
+    /// The shortest timeout that an operation can have. A takeover needs a few round trips, so a very short `requestTimeout` would fail
+    /// every call during a takeover. This is also how long a read waits for a takeover before it runs its own loader.
     package static let minimumTimeout = 1_000 * millisecond
     /// Most clusters replace a killed owner in this time.
     private static let typicalFailover = 300 * millisecond
-    /// The limit on unanswered attempts of a write, in case the write itself is crashing the owners.
+    /// How many attempts of a write may go unanswered. Retries are limited in case the write itself is crashing the owners.
     private static let maxUnanswered = 3
 
     private let kind: Kind
@@ -117,7 +117,7 @@ package struct CallerOperation: Sendable {
         case .missedAtReplicas(let wasOwnerConnected):
             guard wasOwnerConnected, !hasWaited, hasTime else { return .load }
             hasWaited = true
-            // Wait for an owner. Either it has just joined and will connect soon, or it has just crashed and will be replaced soon.
+            // The owner has either just joined and will connect soon, or just crashed and will be replaced soon, so it is worth waiting.
             let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
             if lastFailure != .timedOut { return wait(for: target, waitsForSuccessor ? .max : Self.typicalFailover, now) }
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)

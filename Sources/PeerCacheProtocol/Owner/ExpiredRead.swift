@@ -9,7 +9,7 @@ package enum ExpiredRead: Hashable, Sendable {
 
     /// - Parameters:
     ///   - progress: The state of the key's load. If none is running, one is about to start.
-    ///   - softTimeout: How long reads wait for the loader. It counts from the load's start, so later reads skip a load known to be slow.
+    ///   - softTimeout: How long reads wait for the loader, counted from the load's start. Reads that arrive later do not wait at all.
     package init(_ progress: LoadCoalescer.Progress, softTimeout: Duration?) {
         let elapsed: Duration = if case .running(let duration) = progress { duration } else { .zero }
         if progress == .paused {

@@ -40,7 +40,7 @@ package struct OwnerWrite: Sendable {
 
     /// Returns the write's stamp, or `nil` if it must not be stored. Call this under the same store lock that stores the write.
     ///
-    /// The lock fences the write. A successor reads the slot after this peer has stopped serving it, so it sees every accepted write.
+    /// The lock ensures that the next owner sees every accepted write, because it reads the slot only after this peer has stopped serving.
     /// - Parameter makeStamp: Returns a new stamp above the given one, or `nil` if the caller has given up.
     package mutating func stamp(above known: Stamp, makeStamp: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
         var stamp: Stamp?
@@ -52,7 +52,7 @@ package struct OwnerWrite: Sendable {
         } else {
             stamp = makeStamp(known)
         }
-        // The check comes after minting, so that the stamp lies within the lease even if the process is paused here.
+        // Check the lease after creating the stamp. In the opposite order, a pause in between could yield a stamp from after the lease.
         if isServing() { return stamp }
         rejection = .refuse
         return nil
@@ -73,7 +73,7 @@ package struct OwnerWrite: Sendable {
         case .stored, .discarded:
             let required = min(ackedBy - 1, others)
             if required > 0 { return .replicate(confirmations: required, isRequired: true) }
-            // A local caller waits for one replica, because a crash would lose both the write and the caller's journal.
+            // If the caller is in this process, a crash would lose both the write and the caller's journal, so wait for one replica.
             return .replicate(confirmations: isCallerLocal ? min(1, others) : 0, isRequired: false)
         }
     }

@@ -17,7 +17,7 @@ package struct SlotAccess: Sendable {
     /// Whether this peer owns the slot, has all of it, and holds its lease.
     package var isServing: Bool { availability == .owner && holdsLease }
 
-    /// Whether the copy is in sync, at the owner or at a replica.
+    /// Whether this peer, as the owner or as a replica, has an up-to-date copy that may answer reads.
     /// - Parameter isReplica: Whether the placement makes this peer a replica of the slot for the key's cache.
     package func isReadable(isReplica: Bool) -> Bool { isReplica && availability != .unavailable && holdsLease }
 

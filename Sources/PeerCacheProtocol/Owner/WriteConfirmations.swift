@@ -11,8 +11,8 @@ package struct WriteConfirmations: Sendable {
         /// The replica may still have an older entry, so its copy of the slot is stale.
         case missed
 
-        /// - Parameter needsEntry: Whether the write is a value that has not expired. Other writes count as replicated even if the
-        ///   replica has dropped them, because its watermark still rejects older writes.
+        /// - Parameter needsEntry: Whether the write is a value that has not expired. A removal or an expired value counts as replicated
+        ///   even if the replica has dropped it, because the replica's eviction watermark still rejects older writes.
         package init(_ status: ResponseStatus, needsEntry: @autoclosure () -> Bool) {
             self =
                 switch status {
@@ -32,7 +32,6 @@ package struct WriteConfirmations: Sendable {
 
     package var isConfirmed: Bool { needed <= 0 }
 
-    /// Whether the owner can stop waiting.
     package var isFinished: Bool { isConfirmed || pending <= 0 }
 
     /// Records that a replica has responded, or that its request has failed.

@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// The caller's state machine for one read of a strict cache. Voters are identified by their position in the slot's list.
 ///
-/// The read completes when it has the newest reported value, R voters confirm that it is the newest, and W voters are at least that up to
-/// date. To reach W, the read writes the value back to lagging voters, so that no later read returns an older value.
+/// The read needs `readFrom` voters to confirm that they know of nothing newer than the newest reported value. It also needs `ackedBy`
+/// voters to have that value, so that no later read returns an older one. If too few have it, the read writes it back to the others.
 package struct QuorumRead: Sendable {
     package enum Step: Hashable, Sendable {
         /// Query these voters. The first few are queried concurrently.
@@ -41,7 +41,8 @@ package struct QuorumRead: Sendable {
             version != other.version ? version < other.version : latestKnownStamp < other.latestKnownStamp
         }
 
-        /// Whether this voter confirms `newest`. A voter with no entry and a higher watermark may have dropped a newer entry.
+        /// Whether this voter knows of nothing newer than `newest`. If it has no entry but a higher watermark, it may have evicted a newer
+        /// one.
         func isNotNewer(than newest: Response) -> Bool { hasEntry || latestKnownStamp <= newest.latestKnownStamp }
 
         /// Whether this voter's entry or watermark is at least as new as `newest`. A watermark counts only if there is no source version.
@@ -64,16 +65,14 @@ package struct QuorumRead: Sendable {
     private let responsesMin: Int
     private var voters: [Voter]
     private enum Write: Sendable, Equatable { case none, sent(version: UInt64), failed }
-    /// The state of the write-back to each voter.
     private var writes: [Write]
-    /// The voter from which the value is being fetched.
     private var fetchingFrom: Int?
     /// The voters that have already been asked for the value.
     private var tried: [Int] = []
 
     /// - Parameters:
     ///   - voters: The number of voters in the slot's list.
-    ///   - responsesMin: The number of responses needed to report a miss. It is raised to at least R.
+    ///   - responsesMin: The number of responses needed to report a miss. A value below `readFrom` is treated as `readFrom`.
     package init(_ scheme: QuorumSizes, voters: Int, responsesMin: Int = 0) {
         self.quorumSizes = scheme
         self.responsesMin = max(responsesMin, scheme.readFrom)

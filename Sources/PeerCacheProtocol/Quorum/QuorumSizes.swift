@@ -18,17 +18,17 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
     /// The number of voters that an operation needs. A read queries this many first.
     package var votersMin: Int { max(readFrom, ackedBy) }
 
-    /// Returns Q, the number of voters that must leave a list of n = `count` before its successors may vote. With Q = max(n − min(R, W) +
-    /// 1, ⌊n/2⌋ + 1), the remaining voters are too few to read or write, and any two sets of Q voters overlap.
+    /// Returns how many voters of an old list of `count` voters must stop voting before the new voters may start. The number is large
+    /// enough that the remaining voters can neither read nor write. It is also a majority, so any two such groups overlap.
     package func sealQuorum(of count: Int) -> Int { max(count - min(readFrom, ackedBy) + 1, count / 2 + 1) }
 
     /// The number of voters that must know a load's lease before the loader starts, so that every later write gets a higher stamp.
     package var leaseQuorum: Int { max(readFrom, copies - readFrom + 1) }
 
-    /// The scheme's wire encoding.
+    /// The wire encoding of the three sizes.
     package var code: UInt32 { UInt32(copies | readFrom << 4 | ackedBy << 8) }
 
-    /// Returns `nil` if `code` does not encode a valid scheme.
+    /// Returns `nil` if `code` does not encode valid quorum sizes.
     package init?(code: UInt32) {
         guard code < 4_096 else { return nil }
         self.init(copies: Int(code & 15), readFrom: Int(code >> 4 & 15), ackedBy: Int(code >> 8))
@@ -39,7 +39,8 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
     }
 }
 
-/// The voters of a slot under an earlier placement, which may still form a quorum. The *reporter* is the peer that sent this record.
+/// The voters of a slot under an earlier placement. The list is *open* while these voters may still form a quorum, and *closed* afterwards.
+/// Peers exchange these records in seals, and the peer that sent a record is its *reporter*.
 package struct VoterList: Hashable, Sendable {
     /// The maximum number of placements that are remembered per list.
     package static let placementsMax = 4
@@ -47,17 +48,18 @@ package struct VoterList: Hashable, Sendable {
     /// The voters' IDs, in ascending order.
     package let voters: [PeerID]
     /// The clock reading at which the reporter adopted the placement, or zero if it never did. If the reporter discarded the slot after
-    /// this time, it no longer has its data from this list.
+    /// this time, it has lost the data that it stored as one of these voters.
     package var adoptedAt: UInt64
     /// The digests of the placements with these voters under which the reporter voted, oldest first.
     package var votedPlacements: [UInt64]
     /// The clock reading of the reporter's last vote on any slot under each placement in `votedPlacements`. Zero means unknown.
     package var votedAt: [UInt64]
-    /// The clock reading that orders this list relative to votes: a vote with a later reading was cast after this list. It is the maximum,
-    /// over all reporters, of three times: adopting a placement with these voters, last voting under it, and any earlier vote that its
-    /// potential voters reported. Zero means that some reporter did not send a reading.
+    /// The list's position in time: a vote with a later clock reading was cast after this list. Each reporter sends the latest of three
+    /// times: when it adopted a placement with these voters, when it last voted under that placement, and the latest earlier vote that the
+    /// potential voters told it about. This is the maximum over all reporters, or zero if any of them sent no time.
     package var since: UInt64
-    /// The placements under which a peer voted after sealing enough of `voters`. This list is closed once enough peers vote under them.
+    /// Later placements under which a peer started voting after it had sealed enough of `voters`. Once enough peers have voted under each
+    /// of these placements, this list is closed.
     package var closingPlacements: [UInt64]
 
     package init(
@@ -143,7 +145,6 @@ package struct OpenLists: Hashable, Sendable {
         lists.append(shared.insert(list).memberAfterInsert)
     }
 
-    /// Removes the lists in which this peer did not vote.
     mutating func dropUnvoted() { lists.removeAll { $0.votedPlacements.isEmpty } }
 
     /// Records that this peer voted under the `closers` placements, after enough voters had left these lists.

@@ -2,19 +2,19 @@ package import PeerCacheCore
 
 /// The caller's state machine for one write to a strict cache. Voters are identified by their position in the slot's list.
 ///
-/// First, R voters report their latest known stamps for the key. The caller then mints a higher stamp, and W voters must store the write.
-/// See Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995.
+/// First, `readFrom` voters report their latest known stamps for the key. The caller then creates a higher stamp, and `ackedBy` voters must
+/// store the write. See Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995.
 package struct QuorumWrite: Sendable {
     package enum Step: Hashable, Sendable {
         /// Ask these voters for their latest known stamps.
         case query([Int])
-        /// Mint a stamp above this one and call ``setStamp(_:)``.
+        /// Create a stamp above this one and call ``setStamp(_:)``.
         case makeStamp(above: Stamp)
         /// Send the write to all voters.
         case write(Stamp)
         case wait
         case done(Stamp)
-        /// Too few voters can respond. The write may have taken effect if a stamp was minted.
+        /// Too few voters can respond. If the write already has a stamp, it may have taken effect.
         case noQuorum
         /// Too many voters can never store this write, so retrying under this placement is pointless.
         case unstorable(Stamp)
@@ -28,10 +28,10 @@ package struct QuorumWrite: Sendable {
     private var highest = Stamp.zero
     private var acks: [Ack]
     private var isWritten = false
-    /// The write's stamp, which never changes once it has been minted.
+    /// The write's stamp, which never changes once it has been set.
     package private(set) var stamp: Stamp?
 
-    /// - Parameter stamp: The stamp of a lease or of an attempt under an earlier placement, or `nil` to mint a new one.
+    /// - Parameter stamp: An existing stamp to reuse, from a load's lease or an attempt under an earlier placement, or `nil` for a new one.
     package init(_ scheme: QuorumSizes, voters: Int, stamp: Stamp?) {
         self.quorumSizes = scheme
         self.voters = Array(repeating: .idle, count: max(0, voters))
@@ -39,7 +39,6 @@ package struct QuorumWrite: Sendable {
         acks = Array(repeating: .none, count: max(0, voters))
     }
 
-    /// Records a voter's latest known stamp.
     package mutating func answered(_ voter: Int, latestKnownStamp stamp: Stamp) {
         guard voters.indices.contains(voter), voters[voter] != .answered else { return }
         voters[voter] = .answered

@@ -10,7 +10,7 @@ extension VoterMachine {
         case fetch([PeerID], isFullMerge: Bool)
     }
 
-    /// The peers that voted under one placement, with the times of their votes if known. `isLast` marks a peer's last vote in the list.
+    /// The peers that voted under one placement, and when they voted if known. `isLast` marks a peer's last vote with this list of voters.
     private struct PlacementVotes {
         let placement: UInt64
         var voters: [PeerID] = []
@@ -25,7 +25,7 @@ extension VoterMachine {
         var nonVoterCount = 0
         /// The peers in `left` that did vote, grouped by placement.
         var voted: [PlacementVotes] = []
-        /// The number of voters that have left the list and discarded the slot, because all voters of a later list were voting.
+        /// The number of voters that have left the list and discarded the slot. A voter does so once all voters of a later list are voting.
         var discardedCount = 0
     }
 
@@ -70,12 +70,12 @@ extension VoterMachine {
     ///
     /// A peer discards a slot only after all voters of a later list have its data and are voting. The peer then reports that later list.
     ///
-    /// Clock readings order the lists, because a peer learns the times of all earlier votes before it votes (``propagateVoteTimes(_:)``). A
-    /// list can therefore be skipped if its time is earlier than the votes of Q voters.
+    /// Before a peer votes, it learns the times of all earlier votes (``propagateVoteTimes(_:)``). Clock readings therefore show which list
+    /// came first, and a list can be skipped if Q voters voted after that list's time.
     ///
-    /// A peer that voted under several placements may have dropped the lists in between, although it had their data when it voted. So each
-    /// peer's last vote is tried first. If that is inconclusive, all timed votes count, and the slot is also fetched from Q of their
-    /// voters.
+    /// A peer that voted under several placements may have forgotten the lists in between, although it had their data when it voted. The
+    /// first attempt therefore counts only each peer's last vote. If that is not enough, a second attempt counts every vote whose time is
+    /// known, and also fetches the slot from Q of the peers that cast those votes.
     func decide(_ slot: Slot) -> Decision {
         let decision = decide(slot, byEarlierVotes: false)
         if case .wait = decision { return self.decide(slot, byEarlierVotes: true) }
@@ -121,8 +121,8 @@ extension VoterMachine {
         return hasOpenList ? .fetch(fetchFrom, isFullMerge: isFullMerge) : .noEarlierVotes
     }
 
-    /// Repeats the seal to each peer that does not know the time of the latest vote yet. After a failure, such a peer may be the only
-    /// survivor that can report that this peer's vote came after that vote.
+    /// Sends another seal to each peer that does not know the time of the latest vote yet. After a failure, that peer may be the only one
+    /// left who can tell a future voter that our vote came later.
     mutating func propagateVoteTimes(_ slot: Slot) {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
         since = max(since, latest)
@@ -137,7 +137,7 @@ extension VoterMachine {
         }
     }
 
-    /// A cheap check of whether the responses might be sufficient. It runs for each slot of each response.
+    /// Returns `false` if there are clearly too few responses to decide. It must be cheap, because it runs for each slot of each response.
     func mayHaveQuorum(_ slot: Slot) -> Bool {
         let latest = lists[slot.index].lists.reduce(0) { max($0, $1.since) }
         return lists[slot.index].lists.allSatisfy { list in

@@ -44,7 +44,7 @@ extension VoterMachine {
         for slot in response.voting.intersection(slots).intersection(slotsAwaitingCleanup).slots { finish(slot, &effects) }
     }
 
-    /// Drops a slot's old lists once all its voters are voting. A later seal can only make a voter leave the current list or a newer one.
+    /// Drops a slot's old lists once all its voters are voting. From then on, seals concern only the current list or a newer one.
     private mutating func close(_ slot: Slot) {
         lists[slot.index] = OpenLists()
         slotsWithLists.remove(slot)

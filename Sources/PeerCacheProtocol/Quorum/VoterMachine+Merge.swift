@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
-/// Fetches a slot's entries and eviction watermarks from its former voters. An entry is discarded if a former voter lacks it and has a
-/// watermark at or above the entry's stamp, because that voter has dropped the entry or a newer one.
+/// Fetches a slot's entries and eviction watermarks from its former voters. If a former voter lacks an entry and its watermark has reached
+/// the entry's stamp, that voter may have dropped a newer entry for the key. The entry is therefore discarded.
 extension VoterMachine {
     /// Fetches the slot from these peers. This peer starts voting once it has merged the data of all of them.
     mutating func fetch(_ slot: Slot, from peers: [PeerID]) {

@@ -49,7 +49,7 @@ extension VoterMachine {
     mutating func sendSeals(_ effects: inout [Effect]) {
         for peer in pendingSeals.keys {
             guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = pendingSeals[peer] else { continue }
-            // Wait for the seal in flight. Any response can change the lists and require a new seal, so one seal then covers many changes.
+            // Send one seal at a time. Any response can change the lists and require a new seal, so waiting combines many changes into one.
             if isSealing(peer) { continue }
             for part in slots.subtracting(voting).intersection(assignedSlots).slots.slices(of: Seal.slotsMax) {
                 var groups = ListGroups()
@@ -151,7 +151,6 @@ extension VoterMachine {
 
     private var hasWaitedForVoters: Bool { now - placementChangedAt >= configuration.voterWaitTime }
 
-    /// Stops waiting for the voters that have not responded within `voterWaitTime`.
     mutating func stopWaitingForVoters(_ effects: inout [Effect]) {
         guard !hasStoppedWaiting, hasWaitedForVoters else { return }
         hasStoppedWaiting = true
@@ -166,7 +165,7 @@ extension VoterMachine {
         pendingSeals.updateAll { _, slots in slots.remove(slot) }
     }
 
-    /// Restarts the slots that have been unavailable for `resetAfter`, if that is configured, assuming that their voters are lost.
+    /// If `resetAfter` is set, gives up on the former voters of slots that have been unavailable for that long, and restarts them empty.
     mutating func resetUnavailableSlots(_ effects: inout [Effect]) {
         guard let resetAfter = configuration.resetAfter, nonVotingCount > 0, now - placementChangedAt >= resetAfter,
             present.count + 1 >= configuration.minimumPeers, responses.count + 1 >= configuration.minimumPeers

@@ -1,10 +1,11 @@
 package import PeerCacheCore
 
-/// Decides when this peer may vote on the slots of strict caches (`Protocol.md, "Voters of strict caches"`). After a placement change, it
-/// votes only once enough former voters have left their lists that no quorum can form there, and it has merged their data.
+/// Decides when this peer may vote on the slots of strict caches (`Protocol.md, "Voters of strict caches"`). To *vote* on a slot is to
+/// serve its reads and writes. After a placement change, this peer first *seals* the former voters, which makes them stop voting. It starts
+/// to vote once too few former voters remain to form a quorum, and it has merged their data.
 ///
-/// This is a pure state machine, with one instance per peer and ``QuorumSizes``. It is based on the reconfiguration protocol of
-/// Viewstamped Replication (Liskov and Cowling, 2012), but runs separately for each slot and has no leader.
+/// This is a pure state machine, with one instance per peer and ``QuorumSizes``. It is based on the reconfiguration protocol of Viewstamped
+/// Replication (Liskov and Cowling, 2012), but runs separately for each slot and has no leader.
 package struct VoterMachine: Sendable {
     package let quorumSizes: QuorumSizes
     let me: PeerID
@@ -13,7 +14,7 @@ package struct VoterMachine: Sendable {
     package internal(set) var placement = Placement.empty
     /// The clock reading at which this peer adopted the placement.
     var adoptedAt: UInt64 = 0
-    /// `max(entered, t)`, where `t` is the time of the latest known vote under an earlier placement, including times learned from seals.
+    /// The later of `adoptedAt` and the time of the last known vote under an earlier placement. Seals from other peers can raise it.
     var since: UInt64 = 0
     /// The clock reading of this peer's last vote under the current placement.
     var votedAt: UInt64 = 0
@@ -21,14 +22,13 @@ package struct VoterMachine: Sendable {
     var present: [PeerID] = []
     /// The slots for which the placement lists this peer as a voter.
     package internal(set) var assignedSlots = SlotSet()
-    /// The slots on which this peer is voting.
     package internal(set) var voting = SlotSet()
-    /// The slots for which another peer has sealed this peer, and so may already be voting under the current placement.
+    /// The slots for which this peer has received a seal. The seal's sender may already be voting on them under the current placement.
     var sealedByOthers = SlotSet()
     /// For each slot, the voter lists of earlier placements that may still form a quorum. Closed lists are kept too until all current
     /// voters are voting, because this peer must report those lists to the voters that are still waiting.
     package var lists: [OpenLists]
-    /// The slots on which this peer is voting and for which it fetched everything that any voter knew.
+    /// The slots for which this peer fetched everything that any voter knew before it started voting.
     var fullyMergedSlots = SlotSet()
     /// The slots that have entries in ``lists``.
     var slotsWithLists = SlotSet()
@@ -38,9 +38,9 @@ package struct VoterMachine: Sendable {
     package internal(set) var storedSlots = SlotSet()
     /// For each slot, the clock reading at which this peer last discarded it, or zero.
     var discardedAt: [UInt64]
-    /// The slots that are known to have had a vote under an earlier placement.
+    /// The slots on which some peer is known to have voted under an earlier placement.
     var previouslyVotedSlots = SlotSet()
-    /// The slots that this peer bootstrapped, because no peer had ever voted on them.
+    /// The slots that this peer started empty, because no peer had ever voted on them.
     var bootstrappedSlots = SlotSet()
 
     // Responses under the current placement.
@@ -62,7 +62,7 @@ package struct VoterMachine: Sendable {
     /// For each slot, the number of sources that remain to be fetched. Zero means that no fetch is in progress.
     var sourcesLeft: [UInt8]
 
-    /// The time of the next poll that checks whether the voters of the `unfinished` slots are voting.
+    /// The time of the next poll that asks other voters whether they are voting, so that old lists and entries can be dropped.
     var queryAt: Instant?
 
     var calls: [CallID: Call] = [:]  // No result depends on the iteration order.
@@ -75,7 +75,7 @@ package struct VoterMachine: Sendable {
         var voting = SlotSet()
         var bootstrappedSlots = SlotSet()
         var empty = SlotSet()
-        /// The latest ``SealResponse/since``.
+        /// The highest ``SealResponse/since`` that the peer has sent.
         var since: UInt64 = 0
         /// The times at which the peer discarded slots, from its latest response about each slot.
         var times: [(slots: SlotSet, discardTimes: [SlotsSince])] = []
@@ -222,7 +222,7 @@ package struct VoterMachine: Sendable {
         for slot in configuration.slots where assignedSlots.contains(slot) { reconsider(slot, &effects) }
     }
 
-    /// Records the outgoing placement's list as open, if this peer or another one may have voted in it.
+    /// Records the slot's voters under the old placement as an open list, if this peer or another one may have voted under it.
     private mutating func leave(_ slot: Slot, closers: [UInt64], shared: inout Set<VoterList>) {
         let isVoting = voting.contains(slot)
         if isVoting {
@@ -238,7 +238,7 @@ package struct VoterMachine: Sendable {
 
     // MARK: Responding to seals
 
-    /// Responds to a seal. Returns `nil` if the placements differ or the seal's lists do not fit, in which case the sender retries later.
+    /// Responds to a seal. Returns `nil` if the placements differ or a slot would exceed `listsMax`. The sender then retries later.
     package mutating func answer(_ seal: Seal) -> SealResponse? {
         guard seal.placement == placement.digest else { return nil }
         var response = SealResponse(voting: voting.intersection(seal.slots))
@@ -258,7 +258,7 @@ package struct VoterMachine: Sendable {
         return response
     }
 
-    /// Records the seal's lists, and that its sender may start voting soon. Returns `false` if the lists do not fit.
+    /// Records the seal's lists, and that its sender may start voting soon. Returns `false` if a slot would have too many lists.
     private mutating func recordSeal(_ seal: Seal) -> Bool {
         for open in seal.lists {
             for slot in open.slots where lists[slot.index].lists.count >= configuration.listsMax {

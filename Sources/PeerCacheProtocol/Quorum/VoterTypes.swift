@@ -51,7 +51,7 @@ package struct Seal: Hashable, Sendable {
     package var slots: SlotSet
     /// The open lists that the sender knows, with their slots.
     package var lists: [OpenList]
-    /// The clock reading by which the sender orders this placement relative to earlier votes (``VoterList/since``).
+    /// The sender's ``VoterList/since`` for this placement, which shows that the placement came after the earlier votes.
     package var since: UInt64
     /// Whether the sender only wants ``SealResponse/voting``. A query does not fence the receiver.
     package var isQuery: Bool
@@ -69,7 +69,7 @@ package struct OpenList: Hashable, Sendable {
     package init(list: VoterList, slots: [Slot]) { (self.list, self.slots) = (list, slots) }
 }
 
-/// The response to a ``Seal``. From then on, the responding peer takes part only under the seal's placement.
+/// The response to a ``Seal``. By responding, a peer promises never to vote under a placement earlier than the seal's.
 package struct SealResponse: Hashable, Sendable {
     /// The requested slots on which the peer is voting.
     package var voting: SlotSet
@@ -79,7 +79,7 @@ package struct SealResponse: Hashable, Sendable {
     package var discardTimes: [SlotsSince]
     /// The time that the peer will report for this placement (``VoterList/since``). Older versions of the library send zero.
     package var since: UInt64 = 0
-    /// The slots that the peer knows to have had a vote under an earlier placement.
+    /// The slots on which, as far as the peer knows, a vote was cast under an earlier placement.
     package var previouslyVoted = SlotSet()
     /// The slots that the peer started empty, having found no earlier vote. Other peers may still start these slots empty too.
     package var bootstrapped = SlotSet()
@@ -104,7 +104,7 @@ package struct VoterConfiguration: Hashable, Sendable {
     package var voterWaitTime: Duration = .milliseconds(300)
     /// The interval between seals while this peer is waiting to vote. It gradually backs off to `16 * sealInterval`.
     package var sealInterval: Duration = .milliseconds(250)
-    /// The interval at which a peer that has lost a slot, or is the first to vote on it, polls the slot's voters.
+    /// How often a peer asks a slot's voters whether they are voting. It asks if it has lost the slot, or was the first to vote on it.
     package var queryInterval: Duration = .milliseconds(500)
     /// The maximum number of open lists per slot. A peer that reports more is retried later.
     package var listsMax = 64

@@ -2,7 +2,6 @@ package import PeerCacheCore
 
 /// A set of buckets, stored as a 16 KiB bitmap. It describes the buckets to invalidate in another region.
 package struct BucketSet: Hashable, Sendable {
-    /// The encoded size, in bytes.
     package static let byteCount = BucketIndex.perSlot * SlotSet.byteCount
     /// One set of slots for each position that a bucket can have within its slot.
     private var slots = [SlotSet](repeating: SlotSet(), count: BucketIndex.perSlot)
@@ -41,7 +40,6 @@ package struct BucketSet: Hashable, Sendable {
         return union
     }
 
-    /// Returns the buckets that belong to the given slots.
     package func intersection(_ others: SlotSet) -> BucketSet {
         var result = self
         for offset in slots.indices { result.slots[offset] = slots[offset].intersection(others) }

@@ -1,14 +1,15 @@
 package import PeerCacheCore
 
-/// Tracks the buckets that must be invalidated in another region, because the individual keys written to them are not known. Each bucket is
-/// invalidated again after a delay, because that region's databases may lag behind its caches. All times are milliseconds.
+/// Tracks the buckets that must be invalidated as a whole in another region, because it is not known which of their keys were written. Each
+/// bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database. All times
+/// are milliseconds.
 package struct DirtyBuckets: Sendable {
     private var pending = BucketSet(), nextRepeat = BucketSet(), laterRepeat = BucketSet()
     /// The time at which the first bucket was added to ``pending``, and the times at which `nextRepeat` and `laterRepeat` are due.
     private var pendingSince: Int64 = 0, nextRepeatAt = Int64.max, laterRepeatAt = Int64.max
     /// The buckets in flight. `new` has those sent for the first time, and `old` has the repeats.
     private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
-    /// The limit on the delay before a bucket's second invalidation. That delay matches how late the first invalidation was.
+    /// The longest wait before a bucket's second invalidation. The later the first invalidation was, the longer that wait is.
     package static let maxRepeatDelay: Int64 = 600_000
 
     package init() {}

@@ -24,8 +24,8 @@ package struct RecentReplicatedWrites: Sendable {
     /// Whether the slot recently had another owner, which may have written to it just before the move.
     package func hasMoved(_ slot: Slot) -> Bool { [latest.moved, previous.moved].contains { $0.values.contains { $0.contains(slot) } } }
 
-    /// Returns the buckets that departed owners may have written, including those in slots that moved before the departure was noticed.
-    /// Each owner's buckets are returned only once.
+    /// Returns the buckets that may have been written by owners that have left. This includes slots that moved to a new owner before this
+    /// peer noticed the departure. Each owner's buckets are returned only once.
     package mutating func takeBucketsOfDepartedOwners(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
         for part in [latest.moved, previous.moved] {
@@ -38,7 +38,7 @@ package struct RecentReplicatedWrites: Sendable {
     }
 
     /// Drops the older generation when it has expired.
-    /// - Parameter keepsRecords: Keeps all records. Pass `true` while a region is unreachable, because owners then have older unsent writes too.
+    /// - Parameter keepsRecords: Whether to drop nothing. Pass `true` while a region is unreachable, because older writes are unsent too.
     package mutating func tick(at now: Int64, keepsRecords: Bool) {
         if keepsRecords { rotatedAt = now }
         guard now - rotatedAt >= Self.keepFor else { return }

@@ -7,7 +7,7 @@ package struct BatchContext {
     package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
     /// Whether this peer is a replica of the slot for the cache.
     package var isReplica: (CacheIndex, Slot) -> Bool
-    /// Whether the batch's sender is authoritative for the cache, so that its watermarks and missing entries are meaningful.
+    /// Whether the batch's sender is authoritative for the cache. If not, its watermarks and the entries that it lacks prove nothing.
     package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
     /// Returns `false` for a stamp that is too far in the future.
@@ -31,7 +31,8 @@ package struct BatchContext {
         accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.stamp) }
     }
 
-    /// Returns the per-cache watermarks of caches that the sender is still fetching. Voters use the bucket's watermark, which is no lower.
+    /// Returns the separate watermarks of the caches that the sender is still fetching. Voters ignore these and use the bucket's watermark,
+    /// which is at least as high.
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !evictsUnknownCaches else { return [:] }
         return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
@@ -66,7 +67,7 @@ package struct TransferBatchResult {
         package var key: OwnedKey
         package var stamp: Stamp
         package var version: UInt64
-        /// The time to live from the stamp, or `nil` for none. It is kept here because the later fetch omits how long ago a value expired.
+        /// The time to live from the stamp, or `nil` for none. The separate fetch cannot supply it if the value has already expired.
         package var ttlMilliseconds: UInt64?
     }
 
@@ -102,7 +103,8 @@ extension ByteStore {
     ) -> [UInt8]? {
         var batch = BatchBuilder()
         guard let (slots, next) = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
-        // Read the caches' watermarks last, to cover entries dropped meanwhile. Skip them if expired values were omitted from the batch.
+        // Read the caches' watermarks last, so that they cover any entry that was dropped while the batch was being built. Send them only
+        // if the batch includes expired values.
         let watermarks = withExpired && batch.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
         return batch.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
     }
@@ -155,11 +157,11 @@ extension ByteStore {
         }
     }
 
-    /// Merges a requested batch by comparing stamps. Each bucket's watermark is then raised to the sender's, so that entries which the
-    /// sender has dropped are also rejected here if they arrive late.
+    /// Merges a requested batch, keeping the newer entry for each key. Then raises each bucket's watermark to the sender's, so that an
+    /// entry which the sender has dropped is rejected here too if it arrives late.
     /// - Parameters:
     ///   - request: The request. Buckets of other slots are rejected.
-    ///   - isPossiblyStale: Whether to drop local entries that the sender lacks and that are below its watermark, since they may be stale.
+    ///   - isPossiblyStale: Whether local entries may be stale. If so, those that the sender lacks are dropped if below its watermark.
     package func merge(
         _ batch: UnsafeRawBufferPointer, request: PullRequest, isPossiblyStale: Bool, _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {

@@ -1,9 +1,9 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Applies transfer batches to the primary-backup caches.
+/// Applies transfer batches to the primary-backup caches. When a partition heals, the group of peers that was founded first is the
+/// *established* side, and the other group is the *diverged* side.
 extension ByteStore {
-    /// How long a tombstone is kept.
     package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
 
     /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
@@ -62,8 +62,8 @@ extension ByteStore {
         return result
     }
 
-    /// Whether a value read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid, given that this store may have a removal that the
-    /// other peer missed. The check includes watermarks, so it can reject a value that the transfer would keep.
+    /// Whether a value read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid. It may not be, because this store may have a
+    /// removal that the source missed. The check also uses watermarks, so it can reject a value that the transfer would keep.
     package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
         guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
         return entryInfo(id, key)?.stamp == stamp || wouldAccept(id, key, stamp: stamp, version: version)
@@ -91,7 +91,7 @@ extension ByteStore {
         }
     }
 
-    /// Resolves conflicting writes from both sides of a partition in a reloadable cache. Versioned caches compare source versions instead.
+    /// Removes a key of a reloadable cache that both sides of a partition wrote. Versioned caches compare source versions instead.
     private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
         let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
         _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keep, now: context.now)
@@ -99,8 +99,8 @@ extension ByteStore {
 
     // MARK: Invalidations in versioned caches
 
-    // An invalidation has no source version, so it stores no tombstone and only raises the watermark. When a partition heals, an entry is
-    // therefore dropped if the diverged side lacks it and has a later watermark. The value can be reloaded from the data source.
+    // An invalidation has no source version, so it stores no tombstone and only raises the watermark. If the diverged side lacks an entry
+    // and has a later watermark, it may therefore have invalidated the entry. Dropping the entry is safe, because it can be reloaded.
 
     /// Drops the local entries that the batch's sender may have invalidated while it was on the diverged side of a partition.
     private func dropInvalidated(
@@ -132,9 +132,9 @@ extension ByteStore {
         return local
     }
 
-    /// Discards the local values of a bucket that a replacement does not keep.
-    /// - Returns: The tombstones to discard once the sender's watermark applies. A remaining tombstone would let in writes that are newer
-    ///   than the tombstone but older than the watermark.
+    /// Discards the bucket's local values that the sender's copy replaces.
+    /// - Returns: The tombstones to discard once the sender's watermark has been applied. If such a tombstone stayed, writes to its key
+    ///   would be compared with the tombstone, so a write older than the watermark could be accepted.
     @discardableResult
     private func discardReplacedEntries(
         of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp, _ mode: BatchMode,
@@ -151,7 +151,8 @@ extension ByteStore {
             let cache = entry.id.cache, isListed = sourceEntries[entry.key] != nil
             // If the sender lacks the key, its watermark shows whether it may have dropped a newer version.
             let isPossiblyCurrent = isListed || entry.stamp > watermark(cache)
-            // Keep tombstones that may be current, so that removals survive a merge, and versioned ones, which no watermark can replace.
+            // Keep a tombstone that may be current, so that the removal survives the merge. In a versioned cache, keep every tombstone,
+            // because a watermark cannot replace its source version.
             if entry.isRemoval {
                 if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
                 continue

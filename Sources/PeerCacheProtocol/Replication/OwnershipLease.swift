@@ -3,10 +3,10 @@ package import PeerCacheMembership
 
 /// Decides whether this peer is in contact with its cluster, and so may serve the slots that it owns (`Protocol.md, "Ownership lease"`).
 ///
-/// The peer regularly asks a set of voters whether they still count it as a member, and holds the lease while a majority has recently
-/// said so. The lease is shorter than the time that the failure detector needs to declare an unresponsive peer dead. A paused or
-/// partitioned owner has therefore stopped serving before another peer replaces it. A crash is confirmed much sooner, and a firewall can
-/// make a live peer look crashed, so writes need a more recent renewal than reads.
+/// The peer regularly asks a set of voters whether they still count it as a member, and holds the lease while a majority has recently said
+/// so. The lease is shorter than the time that the failure detector needs to declare an unresponsive peer dead. A paused or partitioned
+/// owner has therefore stopped serving before another peer replaces it. A peer whose port refuses connections is declared dead much sooner,
+/// and a firewall can cause that for a live peer. Writes therefore need a more recent renewal than reads.
 ///
 /// This is a pure state machine. All times are monotonic nanoseconds.
 package struct OwnershipLease: Sendable {
@@ -30,7 +30,7 @@ package struct OwnershipLease: Sendable {
         var lostAt: Int64?
     }
 
-    /// Only this many members vote, those with the lowest IDs. This bounds the number of renewals in a large cluster.
+    /// The maximum number of voters, which bounds the renewals in a large cluster. The members with the lowest IDs vote.
     package static let maxVoters = 15
     private static let never = Int64.min / 2
 
@@ -69,12 +69,12 @@ package struct OwnershipLease: Sendable {
     /// Whether a voter renews the lease of `member`, which is the requesting peer's entry in the voter's member table.
     package static func grantsRenewal(to member: Member?) -> Bool { member?.status != .dead }
 
-    /// The time until which this peer may serve. After a lapse, requests must keep failing until the machine has marked the slots as
-    /// unavailable, even if the lease has been renewed.
+    /// The time until which this peer may serve. After a lapse, even a renewed lease stays invalid until the ``ReplicaMachine`` has handled
+    /// the lapse and marked the slots as unavailable.
     package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
 
-    /// The time until which this peer may accept writes. A cluster of two uses the whole lease, because each peer confirms the other's
-    /// crash by itself and continues alone, so a shorter time would not help.
+    /// The time until which this peer may accept writes. In a cluster of two, writes may use the whole lease. A shorter time would not help
+    /// there, because either peer can declare the other crashed by itself and continue alone.
     package var writableUntil: Int64 { members.keys.count > 2 ? validUntil - (duration - writeDuration) : validUntil }
 
     /// The unhandled change, if there is one. The driver passes its inputs to the machine, and then calls ``acknowledge(_:)``.
@@ -85,7 +85,6 @@ package struct OwnershipLease: Sendable {
 
     package mutating func acknowledge(_ change: Change) { handledGeneration = change.generation }
 
-    /// The members to send renewals to.
     package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
 
     /// Call this when the peer has finished searching for its cluster.
@@ -104,10 +103,10 @@ package struct OwnershipLease: Sendable {
 
     /// Records that a voter has acknowledged the renewal that was sent at `sentAt`.
     package mutating func renew(by voter: PeerID, sentAt: Int64, now: Int64) {
-        // A lapse must be noticed even if this renewal ends it.
+        // Update the status first, so that a lapse is recorded even if this renewal would end it.
         tick(now: now)
-        // Ignore a voter that this peer still believes dead, because the placement omits that voter. If its renewal counted when a
-        // partition heals, this peer would take over all slots without asking the majority.
+        // Ignore a voter that this peer still believes dead, because this peer's placement omits that voter. Otherwise, when a partition
+        // heals, this peer would regain its lease and take over all slots without asking the majority.
         members.change(voter) { if $0.lostAt == nil { $0.renewedAt = max($0.renewedAt, sentAt) } }
         tick(now: now)
     }
@@ -137,8 +136,8 @@ package struct OwnershipLease: Sendable {
         expiry = majorityRenewedAt + duration
     }
 
-    /// Renews this peer's vote for itself. In a cluster of two, the peer with the lower ID is a majority by itself. Its own vote must
-    /// therefore expire too, because the other peer continues alone after `isolationTimeout`.
+    /// Renews this peer's vote for itself. In a cluster of two, the peer with the lower ID is a majority by itself. If it is paused, the
+    /// other peer continues alone after `isolationTimeout`, so the paused peer's own vote has to expire too.
     private mutating func renewOwnVote(now: Int64) {
         if let own = members[me], now >= own.renewedAt + duration {
             generation += 1
@@ -152,7 +151,8 @@ package struct OwnershipLease: Sendable {
     private mutating func followView(now: Int64) {
         guard let view else { return }
         let hasLease = status != .lapsed
-        // A new voter has had no time to respond, so it inherits the current lease. A starting peer has no data at risk, so it uses `now`.
+        // A new voter has had no time to respond, so treat it as if it had renewed when the majority last did. A peer that is just starting
+        // has no data at risk, so it treats all voters as if they had renewed now.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
             let member = view.member(peer), isUnresponsive = member?.status == .dead && member?.cause == .silent

@@ -6,7 +6,7 @@ package import PeerCacheCore
 /// join, this file can be deleted and the report can replace this type.
 package struct ReportResponse: Hashable, Sendable {
     package var report: SlotReport?
-    /// The slots of which the peer has every entry. If a slot is also in ``partial``, the copy lacks the caches with few `copies`.
+    /// The slots that the peer has in full. If a slot is also in ``partial``, the peer lacks the caches that have a low `copies` setting.
     package var complete: SlotSet
     /// The slots of which the peer has some entries.
     package var partial: SlotSet
@@ -21,7 +21,7 @@ package struct ReportResponse: Hashable, Sendable {
 /// Translates between reports and the responses of a5176cb, so that both versions can share a cluster during a rolling deploy.
 extension ReplicaMachine {
     func legacyReport(from response: ReportResponse, of slots: SlotSet, by peer: PeerID) -> SlotReport {
-        // A legacy peer reports no origin, so use its start time. Its group is at least that old.
+        // A legacy peer does not report when its group was founded. Use the peer's start time, because the group is at least that old.
         SlotReport(origin: startTime(of: peer) ?? 0, slots: slots) { slot in
             let isComplete = response.complete.contains(slot), isPartial = response.partial.contains(slot)
             guard isComplete || isPartial else { return nil }

@@ -27,7 +27,7 @@ extension ReplicaMachine {
                 states[slot].copy = SlotCopy(origin: origin, rank: newRank)
                 effects.append(.store(slot, .adopt))
             }
-            // The owner has changed a second time. The owner in between may have accepted writes that this copy lacks.
+            // This peer was not the outgoing owner, so that owner may have accepted writes that this copy lacks.
             if hasNewOwner, oldRank != 0 { states[slot].copy?.isLastOwner = false }
             if wasOwnerlessTooLong, hadCopy { states[slot].copy?.isStale = true }
             let gainsCaches =
@@ -50,7 +50,7 @@ extension ReplicaMachine {
         if isMergingWithOlderGroup { retakeOwnedSlots(&effects) } else { restartTakeover(&effects) }
     }
 
-    /// Whether some cache is replicated to the lower of two ranks and not to the higher one.
+    /// Whether a peer at rank `lower` stores some cache that a peer at rank `higher` does not.
     func hasCaches(between lower: UInt8, and higher: UInt8) -> Bool { copies.contains { lower < $0 && $0 <= higher } }
 
     /// The clock reading at which a member of the placement started.

@@ -13,7 +13,6 @@ extension ReplicaMachine {
         var isConfirmed = false
     }
 
-    /// Schedules an early comparison of the slot with a replica.
     mutating func scheduleComparison(_ slot: Slot, at peer: PeerID) {
         guard peer != me, present.contains(peer) else { return }
         pendingComparisons.insert(slot, for: peer)
@@ -78,7 +77,6 @@ extension ReplicaMachine {
     }
 
     mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isRecheck: Bool, _ response: Response) {
-        // If the call failed, retry it later.
         guard case .differ(let found) = response else { return check(buckets, at: peer) }
         let requested = Set(buckets)  // Used only for lookups.
         for bucket in found where requested.contains(bucket) {

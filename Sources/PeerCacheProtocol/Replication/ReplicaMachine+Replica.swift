@@ -2,7 +2,7 @@ package import PeerCacheCore
 
 /// Keeps replicas in sync with their owners (`Protocol.md, "Replicas"`).
 extension ReplicaMachine {
-    /// The slots for which this peer is waiting for one member.
+    /// The slots that this peer polls one member about, until that member serves them or has copied them.
     struct OwnerPoll: Sendable {
         var slots = SlotSet()
         var call: CallID?
@@ -28,7 +28,7 @@ extension ReplicaMachine {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
         let rank = states[slot].rank, lostCopyCounts = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
         guard let fewest = lostCopyCounts.first, let most = lostCopyCounts.last else { return false }
-        // This copy receives no more writes, so release the single-copy caches. No replica could bring them up to date after a crash.
+        // Release the single-copy caches now. They get no more writes here, and no replica could update them if the owner crashed.
         if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
         (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
         (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)
@@ -106,7 +106,7 @@ extension ReplicaMachine {
         var replicated: [Slot] = [], affectsTakeover = false
         for slot in slots.slots {
             guard let copy = states[slot].copy else { continue }
-            // If this peer was the slot's most recent owner, it has missed no write unless a new owner says so. Ignore other reporters.
+            // The slot's most recent owner has every write, unless a new owner has written since. So believe only the new owner.
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
             states[slot].copy?.isStale = true
             states[slot].needsTransfer = true
@@ -125,7 +125,7 @@ extension ReplicaMachine {
         scheduleComparison(slot, at: peer)
     }
 
-    /// The missed writes that their replicas have not acknowledged yet.
+    /// For each replica, the slots in which it missed writes and has not acknowledged our notice yet.
     var unacknowledgedMisses: SortedMap<PeerID, SlotSet> {
         var all = missed
         // The order does not matter.
@@ -133,8 +133,8 @@ extension ReplicaMachine {
         return all
     }
 
-    /// Whether a replica may have taken a slot over while this peer was out of contact. If so, it is not told about missed writes, because
-    /// it would mark its copy stale, and the next takeover would start from this peer's older copy.
+    /// Whether a replica may have taken a slot over while this peer was out of contact. Such a replica must not be told that it missed
+    /// writes. It would mark its newer copy as stale, and the next takeover would then start from this peer's older copy.
     private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
         guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
         if let remote = takeover?.reports[peer]?[slot] { return remote.origin != own.origin || remote.term > own.term }

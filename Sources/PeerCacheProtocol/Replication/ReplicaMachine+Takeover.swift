@@ -10,7 +10,7 @@ extension ReplicaMachine {
             case sent(CallID)
         }
 
-        /// The slots that are being taken over. If it is empty, the round only asks the new members.
+        /// The slots that are being taken over. If there are none, the round only checks the copies of members that have just joined.
         var slots = SlotSet()
         /// All slots that this peer owns. New members are asked about these.
         var owned = SlotSet()
@@ -23,13 +23,13 @@ extension ReplicaMachine {
 
     mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
         leaseStatus = status
-        // The unreachable peers may still be running. Take a later origin, so that their copies win if the two groups merge again.
+        // The unreachable peers may still be running. Treat this group as newly founded, so that their copies win in a later merge.
         if status == .heldInIsolation { origin = now.hlc }
         // Other members may have taken over while the lease had lapsed.
         retakeOwnedSlots(&effects)
     }
 
-    /// Marks all copies as dormant until they have been compared with those of the other members.
+    /// After a long pause, marks all copies as possibly outdated until they have been compared with those of the other members.
     mutating func markDormant(_ effects: inout [Effect]) {
         for slot in Slot.all { states[slot].copy?.isDormant = true }
         awaitOwner(of: Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }, &effects)
@@ -108,7 +108,7 @@ extension ReplicaMachine {
         }
         guard round.pending.isEmpty else { return }
         takeover = nil
-        // Peers that found a cluster together have the same placement, so they choose the same origin.
+        // Peers that start a cluster together have the same placement, so they all choose the same origin.
         if origin == 0 { origin = placement.members.lazy.map(\.started).filter { $0 > 0 }.min() ?? now.hlc }
 
         // Most slots have the same copies at the same members, so their plans are computed once.

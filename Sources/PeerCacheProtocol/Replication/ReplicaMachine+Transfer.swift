@@ -39,8 +39,8 @@ extension ReplicaMachine {
         return modes
     }
 
-    /// Returns the part of another member's request that this peer can send, or `nil` if the placements differ, because this peer may
-    /// then release the slots at any time. Peers of commit a5176cb send zero for the placement.
+    /// Returns the part of another member's request that this peer can send. Returns `nil` if the placements differ, because this peer
+    /// could then release the slots in the middle of the transfer. Peers of commit a5176cb send zero for the placement.
     package func sendablePart(of request: PullRequest, to requester: PeerID, placement digest: UInt64) -> PullRequest? {
         guard digest == 0 || digest == placement.digest else { return nil }
         var part = request

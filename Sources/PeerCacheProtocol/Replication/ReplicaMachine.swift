@@ -101,13 +101,13 @@ package struct ReplicaMachine: Sendable {
         advanceRepair(&effects)
     }
 
-    /// Answers another member's report request. The driver calls this only if both have the same placement, which fences this peer: it
-    /// has already stopped serving the slots that the placement gives to others.
+    /// Answers another member's report request. The driver calls this only if both peers have the same placement. An answer therefore
+    /// proves that this peer has stopped serving the slots that the placement gives to others.
     package mutating func answer(
         to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
     ) -> ReportResponse {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
-        // A new member discards its copies once it learns that the owner is serving, so reveal that only after it has reported them.
+        // A new member discards its copies once it learns that the owner is serving. Hide that until it has reported those copies to us.
         let hasReported = !newMembers.contains(requester)
         let report = SlotReport(origin: leaseStatus == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
@@ -118,7 +118,7 @@ package struct ReplicaMachine: Sendable {
             copy.isCatchingUp = states[slot].needsTransfer && states[slot].rank != 0 && states[slot].rank < maxCopies
             return copy
         }
-        // An owner asks for reports when it is about to start a new term.
+        // If the requester owns a slot, it is about to take the slot over, so wait until it serves the slot again.
         let requesterIndex = placement.index(of: requester)
         awaitOwner(of: slots.slots.filter { states[$0].copy != nil && placement.rank(of: requesterIndex, in: $0) == 0 }, &effects)
         return legacyAnswer(with: report, of: slots, to: requester)
@@ -126,7 +126,6 @@ package struct ReplicaMachine: Sendable {
 
     // MARK: Slot states
 
-    /// The digest of the placement that the machine was last given.
     package var digest: UInt64 { placement.digest }
 
     var maxCopies: Int { copies.last ?? 0 }

@@ -38,7 +38,7 @@ extension ReplicaMachine {
         case answered(CallID, Response)
         /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
         case resumed
-        /// Another member had declared this peer dead, so owners may have stopped replicating to it.
+        /// This peer is back after another member declared it dead. Owners may have stopped replicating to it in the meantime.
         case returned
         /// A member could not replicate writes of these slots to this peer.
         case missed(SlotSet, reportedBy: PeerID)
@@ -87,7 +87,7 @@ extension ReplicaMachine {
     package enum StoreChange: Hashable, Sendable {
         /// Start accepting entries.
         case adopt
-        /// Set the eviction watermarks aside, so that they do not reject the entries of a replacement.
+        /// Suspend the eviction watermarks, so that they do not reject the entries that are about to be copied from another peer.
         case beginReplacement
         case endReplacement
         /// Discard the entries of caches that have at most `rank` copies.

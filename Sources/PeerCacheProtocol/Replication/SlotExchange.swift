@@ -10,7 +10,7 @@ package struct SlotExchange {
         package let index: CacheIndex
         let name: [UInt8]
         let copies: Int
-        /// The quorum scheme, or `nil` for a primary-backup cache.
+        /// The quorum sizes, or `nil` for a primary-backup cache.
         let quorumSizes: QuorumSizes?
         let isReloadable: Bool
         let secret: HashSecret
@@ -77,12 +77,12 @@ package struct SlotExchange {
         try? store.apply(batch: batch, request: request, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
     }
 
-    /// Applies a batch to the strict caches of one scheme. Returns `nil` if it is malformed.
+    /// Applies a batch to the strict caches that have these quorum sizes. Returns `nil` if the batch is malformed.
     package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, quorumSizes: QuorumSizes) -> TransferBatchResult? {
         try? store.merge(batch, request: request, isPossiblyStale: true, context(quorumSizes))
     }
 
-    /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its scheme.
+    /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its quorum sizes.
     private func context(_ scheme: QuorumSizes?, isRepair: Bool = false) -> BatchContext {
         BatchContext(
             cache: { byName[Array($0)] },

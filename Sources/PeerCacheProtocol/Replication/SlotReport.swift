@@ -6,7 +6,7 @@ package struct SlotReport: Hashable, Sendable {
     package var origin: UInt64
     /// The distinct `SlotCopy` values. There are only a few, because slots move in large sets.
     private var copies: [SlotCopy] = []
-    /// Each slot's `index + 1`, where `index` refers to `copies`, or zero if the slot has no copy. Empty if the peer has no copies.
+    /// For each slot, its index in `copies` plus one, or zero if the peer has no copy of it. The array is empty if there are no copies.
     private var positions: [UInt16] = []
 
     package init(origin: UInt64, slots: SlotSet, copy: (Slot) -> SlotCopy?) {

@@ -2,15 +2,15 @@ internal import PeerCacheCore
 
 /// Describes one peer's copy of a slot, so that a new owner can choose the best copy.
 package struct SlotCopy: Hashable, Sendable {
-    /// The clock reading at which the group of peers that wrote this copy was founded. When two groups merge, the one with the earlier
-    /// origin is the established one. Zero means unknown, and is treated as the receiver's own origin.
+    /// The clock reading at which the group of peers that wrote this copy was founded. When two groups merge, the older group's copies take
+    /// precedence. Zero means unknown, and the receiver of a report then assumes its own origin.
     package var origin: UInt64 = 0
     /// The clock reading at which the owner of this copy took the slot over. That owner's stamps are at or above it, and the stamps of
     /// earlier owners are below it.
     package var term: UInt64 = 0
-    /// The term that ended in an orderly handoff to ``term``, or zero. A replica that was in sync with that term is in sync with this one.
+    /// The previous owner's term if it handed the slot off cleanly, or zero. A replica that was in sync then is still in sync now.
     package var previousTerm: UInt64 = 0
-    /// The copy covers the caches that have more than this many `copies`.
+    /// The rank at which this peer received the copy. The copy covers only the caches whose `copies` setting is greater than the rank.
     package var rank: UInt8 = 0
     /// The copy has the whole slot as of the start of ``term``, and has received the replicated writes since.
     package var isComplete = false
@@ -80,7 +80,7 @@ struct SlotState: Sendable {
     var nextBucket = 0
     /// The outstanding call about this slot. Answers to any other call are ignored.
     var call: ReplicaMachine.CallID?
-    /// The availability that the driver was last given. It starts with all slots available, for peers that have no network.
+    /// The availability that the driver was last given. It is initially `owner`, so that a peer without a network serves every slot.
     var published = SlotAvailability.owner
 
     func availability(maxCopies: Int) -> SlotAvailability {

@@ -3,7 +3,8 @@ package import PeerCacheCore
 /// A set of slots with the clock reading at which a peer took them over or discarded them.
 package struct SlotsSince: Hashable, Sendable {
     /// The maximum number of distinct readings, in memory and on the wire. Beyond this limit, the earliest readings are rounded up. At
-    /// worst, the wrong former owner then appears to be the latest, or a vote is delayed because a peer counts toward fewer voter lists.
+    /// worst, this makes the wrong former owner look like the latest one. It can also delay a vote, because a peer that seems to have
+    /// discarded a slot later counts toward fewer voter lists.
     package static let countMax = 32
 
     package var since: UInt64

@@ -4,14 +4,14 @@ package import PeerCacheCore
 package enum BatchMode: Hashable, Sendable {
     /// The batch replaces the local copy. Local writes at or after the reading are newer than the batch, so they are kept.
     case replace(keepingSince: UInt64)
-    /// The batch replaces a local copy that another group of peers has written since the reading.
+    /// The batch replaces a local copy that has diverged, because a separate group of peers has been writing to it since the reading.
     case replaceDiverged(since: UInt64)
     /// The batch adds the writes at or after the reading, which the local copy may have missed when the owner crashed.
     case merge(since: UInt64)
-    /// The batch comes from a copy that another group of peers has written since the reading. Earlier removals are taken too, because that
-    /// group may have acknowledged them before it noticed the partition.
+    /// The batch comes from a copy that a separate group of peers has been writing to since the reading. Removals from before the reading
+    /// are applied too, because that group may have acknowledged them before it noticed the partition.
     case mergeDiverged(since: UInt64)
-    /// The batch comes from a stale copy of another group. Its values may have been replaced, so only its removals are taken.
+    /// The batch comes from another group's stale copy. Its values may be outdated, so only its removals are applied.
     case mergeRemovals
 
     /// The sender of the batch may leave out entries that are older than this clock reading.
@@ -53,9 +53,9 @@ extension TransferPlan {
     /// Plans a takeover from the copies that all members have reported (`Protocol.md, "Takeover"`).
     /// - Parameters:
     ///   - others: The other members' copies, in ID order.
-    ///   - origin: The origin of this peer's group.
+    ///   - origin: The time at which this peer's group was founded.
     ///   - clock: The hybrid clock's reading, which is past every stamp that the reporting members have seen.
-    ///   - startTimes: The clock readings at which the members started. A group with such an origin began empty.
+    ///   - startTimes: The clock readings at which the members started. A group that was founded at one of these times began empty.
     package init(
         takingOver own: SlotCopy, as me: PeerID, others: [(peer: PeerID, copy: SlotCopy)], origin: UInt64, clock: UInt64,
         startTimes: [UInt64] = []

@@ -31,7 +31,8 @@ package enum PlacementError: Error, Hashable, Sendable {
 /// `PlacementBuilder` describes the rules. The first r ranks do not depend on how many more are computed, so peers that keep different
 /// numbers of replicas agree with each other.
 package struct Placement: Sendable {
-    /// The caller's digest of the member table. It covers departed members too, so returning to an earlier member set changes it.
+    /// A digest of the member table, supplied by the caller. It covers departed members too, so if a member joins and leaves again, the
+    /// digest does not return to its earlier value.
     package var digest: UInt64
     /// All members, including those with weight zero, sorted by ID. A member index is a position in this array.
     package let members: [PlacementMember]

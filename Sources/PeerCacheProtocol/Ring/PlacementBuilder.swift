@@ -6,16 +6,17 @@ internal import PeerCacheCore
 /// `ceil(1.05 * fairShare)` slots at each rank (Mirrokni et al., "Consistent Hashing with Bounded Loads", 2016). If zones or weights are
 /// too unequal for that, the load bound is relaxed first and the zone rule second, so that every position is always filled.
 ///
-/// The paper's ring is not used, because it moves more slots. The following figures are the worst of 20 to 200 member sets, with 2 ranks.
-/// With 150 ring points per peer, shares vary by 8 % and the bound displaces 1.5 % of the slots, different ones for each member set. One
-/// departure from 16 peers moved up to 1.25/N of the owned slots (100 peers: 1.58/N), and only 90 % of a killed peer's slots went to their
-/// first replica (mean 97 %). With ``SlotPreferences``, the bound barely applies up to 8 peers and displaces 0.01 % of the slots at 16. The
-/// figures are then 1.05/N and 99.6 % (100 peers: 1.24/N and 93 %, mean 98.4 %). Plain rendezvous order moved up to 1.39/N with 100 peers.
-/// Assigning the nearest pairs first, instead of slot by slot, moved as many slots and promoted fewer replicas (mean 96.7 % with 100
-/// peers).
+/// The builder uses ``SlotPreferences`` instead of the paper's ring, because the alternatives move more slots. These figures are for one of
+/// N peers leaving, with 2 ranks, and are the worst of 20 to 200 member sets. A slot is *promoted* if it goes to its first replica.
+/// - `SlotPreferences`: With 16 peers, 1.05/N of the slots move and 99.6 % are promoted (100 peers: 1.24/N and 93 %, mean 98.4 %). The load
+///   bound barely applies up to 8 peers, and displaces 0.01 % of the slots at 16.
+/// - A ring with 150 points per peer: With 16 peers, 1.25/N move (100 peers: 1.58/N) and 90 % are promoted (mean 97 %). Shares vary by 8 %,
+///   so the load bound displaces 1.5 % of the slots, and different ones for each member set.
+/// - Plain rendezvous order: With 100 peers, 1.39/N move.
+/// - Assigning the nearest pairs first, instead of slot by slot: As many slots move, but fewer are promoted (100 peers: mean 96.7 %).
 ///
-/// With zones, a killed owner's successor may be in the same zone and have no data. With m of N peers in each zone, this affects (m - 1)/(N
-/// - 1) of the slots. The existing replica then keeps its data, and the new owner has to fetch the slot from it.
+/// With zones, a killed owner's successor may be in the same zone and have no data, so it has to fetch the slot from the existing replica,
+/// which keeps its data. With `m` of `N` peers in each zone, this affects `(m - 1) / (N - 1)` of the slots.
 ///
 /// The builder uses unsafe buffers, because it makes millions of accesses and arrays are fifty times slower in a debug build.
 struct PlacementBuilder: ~Copyable {
@@ -116,7 +117,7 @@ struct PlacementBuilder: ~Copyable {
 
     /// Whether a peer is eligible for this rank, given the peers at the slot's lower ranks.
     private func isEligible(_ peer: Int, _ slot: Int, _ rank: Int) -> Bool {
-        // If there are more zones than lower ranks, an unused zone remains, and the peer must be in one.
+        // The lower ranks use one zone each. If that leaves a zone unused, the peer must be in an unused zone.
         let needsNewZone = rank < zoneCount
         let start = slot * ranks
         for position in start..<start + rank {

@@ -23,7 +23,7 @@ struct SlotPreferences: ~Copyable {
     init(peers: [(id: PeerID, weight: Int)]) {
         let weight = peers.reduce(0) { $0 + $1.weight }
         let maxDistance = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
-        // Each peer makes at most two visits more than its weighted share of `depth` visits per slot. One is due to rounding.
+        // On average, each slot gets `depth` visits. Each peer can exceed its share of these by two visits, one of them through rounding.
         let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
         let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
         let slots = UnsafeMutableBufferPointer<UInt16>.allocate(capacity: visitsMax)

@@ -11,7 +11,6 @@ package final class BumpArena {
         var offset = 0
         var allocatedBytes = 0
         var cap = 0
-        /// The additional blocks that were allocated for the current frame.
         var extraBlocks: [UnsafeMutableRawPointer] = []
     }
 
@@ -118,7 +117,6 @@ extension BumpArena {
         return repeated((0..<count).lazy.map { start?.advanced(by: $0) })
     }
 
-    /// Copies the content of a `bytes` field.
     func data(_ bytes: some Collection<UInt8>) -> ProtobufCBinaryData {
         let (count, start) = repeated(bytes)
         return ProtobufCBinaryData(len: count, data: start)

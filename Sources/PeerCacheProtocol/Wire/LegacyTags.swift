@@ -29,7 +29,7 @@ package enum LegacyTags {
             })
     }
 
-    /// Encodes a request that has tags for a legacy peer.
+    /// Encodes a tagged request in the form that a legacy peer understands.
     static func pack(_ message: Peercache__Request, _ append: WireEncoder.Append) {
         var message = message
         let tags = encode(UnsafeRawBufferPointer(message.tags))
@@ -47,7 +47,7 @@ package enum LegacyTags {
         }
     }
 
-    /// Encodes a response that has tags for a legacy peer.
+    /// Encodes a tagged response in the form that a legacy peer understands.
     static func pack(_ message: Peercache__Response, _ append: WireEncoder.Append) {
         var message = message
         let tags = encode(UnsafeRawBufferPointer(message.tags))

@@ -12,7 +12,7 @@ package enum PayloadDecoder {
         package var entries: [WireEntry]
         /// The separate watermarks of caches that the sender is still fetching. Caches are identified by index, as in an entry.
         package var cacheWatermarks: [(cache: Int, stamp: Stamp)] = []
-        /// Upper limits on ``watermark`` for some caches, by name. They are the same for all buckets of a batch.
+        /// The watermarks of whole caches, by name. Where one is lower than ``watermark``, it applies instead. All buckets share this list.
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 
@@ -21,7 +21,7 @@ package enum PayloadDecoder {
         _ body: (Message) throws(WireError) -> Result
     ) throws(WireError) -> Result {
         let arena = BumpArena()
-        // Allow for twice the size, because an entry that only carries a zero watermark takes just four bytes on the wire.
+        // Double the usual memory limit, because an entry with only a zero watermark takes four bytes on the wire but a whole struct here.
         arena.reset(cap: WireDecoder.arenaCap(frameBytes: 2 * bytes.count))
         guard let message = arena.unpack(bytes, initialize) else { throw .undecodable }
         return try body(message)

@@ -45,7 +45,7 @@ package struct BatchBuilder: ~Copyable {
     /// remaining values are deferred.
     package static let bytesTarget = 64 * 1024
     package static let entriesTarget = 1_000
-    /// Larger values are deferred.
+    /// A value above this size is left out of the batch, and the receiver fetches it separately.
     package static let valueBytesMax = 16 * 1024
 
     private(set) var bytes: [UInt8] = []
@@ -53,7 +53,7 @@ package struct BatchBuilder: ~Copyable {
     private var entryCount = 0
     private var cacheNames: [[UInt8]] = []
     private var cachePositions: [UInt16: UInt32] = [:]
-    /// The entries of the current bucket. They point into ``arena``, where they take ``entryBytes``.
+    /// The entries of the current bucket. Their contents are stored in ``arena``, and add up to ``entryBytes`` bytes.
     private var entries: [Peercache__Entry] = []
     private var entryBytes = 0
     private let arena = BumpArena()
@@ -80,7 +80,7 @@ package struct BatchBuilder: ~Copyable {
             if let legacyTags = tags.isEmpty ? [] : LegacyTags.encode(tags) {
                 entry.legacy_tags = arena.data(legacyTags)
             } else {
-                // A legacy peer must read this entry as a removal.
+                // A legacy peer cannot store these tags, so make the entry look like a removal to it. Newer peers read `hidden_value`.
                 (entry.hidden_value, entry.value, entry.kind) = (entry.value, ProtobufCBinaryData(), WireEntry.Kind.tombstone.rawValue)
             }
         } else if info.sourceVersion > 0 {

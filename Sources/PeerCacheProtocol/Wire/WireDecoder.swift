@@ -15,7 +15,6 @@ package final class WireDecoder {
     /// without a value takes 6 bytes on the wire and about 200 in memory.
     package static func arenaCap(frameBytes count: Int) -> Int { min(256 * 1024 + 16 * count, 4 * 1024 * 1024) }
 
-    /// The number of bytes that were allocated for the last frame.
     package var arenaBytesAllocated: Int { arena.allocatedBytes }
 
     /// Returns a frame's clock reading without decoding the rest, or `nil` if the frame does not begin with one.

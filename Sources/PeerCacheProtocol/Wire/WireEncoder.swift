@@ -136,7 +136,7 @@ package enum WireEncoder {
         }
     }
 
-    /// Casts a message for protobuf-c. A pointer to its `base` property would let Swift optimize the other properties away as unused.
+    /// Casts a message to protobuf-c's base type. If we passed `&message.base` instead, Swift could optimize the other fields away.
     static func base<Message>(of message: UnsafePointer<Message>) -> UnsafePointer<ProtobufCMessage> {
         UnsafeRawPointer(message).assumingMemoryBound(to: ProtobufCMessage.self)
     }

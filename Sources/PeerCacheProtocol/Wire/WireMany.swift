@@ -133,7 +133,6 @@ package struct WireItems: Sequence, IteratorProtocol {
 
     // MARK: Writing
 
-    /// Appends the item of a key that has no value.
     package static func append(absent index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .absent, 0)) }
 
     /// Appends the item for a miss in a cache that has no loader.

@@ -8,8 +8,8 @@ package struct WireTagRemovals: Hashable, Sendable {
     package static let countMax = 4096
 
     package var records: [TagRemovalRecord]
-    /// The origin tags of the members that the caller contacts itself. The receiver forwards the records to its other peers. The list is
-    /// empty in a request that is itself forwarded.
+    /// The members that the caller contacts directly, identified by their origin tags. The receiver forwards the records to any other peers
+    /// that it knows. The list is empty in a forwarded request.
     package var recipients: [UInt32]
 
     package init(records: [TagRemovalRecord], recipients: [UInt32] = []) { (self.records, self.recipients) = (records, recipients) }

@@ -8,20 +8,20 @@ package enum RequestKind: UInt32, Sendable {
     case get = 1
     /// Reads several keys from one owner. The payload is a ``WireKeys``, and the response is a ``WireItems`` that omits large values.
     case getMany = 2
-    /// Stores a value. The owner mints the stamp.
+    /// Stores a value. The owner creates the stamp.
     case set = 3
-    /// Removes a key. The owner mints the stamp.
+    /// Removes a key. The owner creates the stamp.
     case remove = 4
     /// Replicates a value or tombstone from the owner, with its stamp.
     case apply = 5
-    /// Returns the peer's clock, for the first round of `removeAll`, and its replication progress, for the caller's journal. It has no side
-    /// effects, so it also serves as a probe for an unresponsive peer.
+    /// Returns the peer's clock and replication progress. The first round of `removeAll` needs the clock, and the caller's journal needs
+    /// the progress. The request has no side effects, so it also serves as a probe for an unresponsive peer.
     case readClock = 6
-    /// Raises a cache's watermark to the stamp, as the second round of `removeAll`. With `tags`, it is the `removeTags` of commit a5176cb.
+    /// Raises a cache's watermark to the stamp, in the second round of `removeAll`. Commit a5176cb sends it with `tags` to remove tags.
     case clearCache = 7
     /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
-    /// Asks for a report on slots that the sender owns, gains or has lost under `placement`. It sends a `Claim` and gets a `ClaimAnswer`.
+    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `Claim`, and the response a `ClaimAnswer`.
     case claim = 9
     /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `Page`.
     case pull = 10
@@ -48,8 +48,9 @@ package enum RequestKind: UInt32, Sendable {
     case introduce = 28
     /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
     case status = 30
-    /// Removes a key that another region has written, unless its value matches `digest` (zero for a removal). If `expectedStamp` is set,
-    /// the request instead stores its value if the key's stamp still matches. Without a value, it only checks the stamp.
+    /// Removes a key that another region has written, unless the local value matches `digest`, which is zero for a removal.
+    /// If `expectedStamp` is set, the request is a conditional write instead: its value is stored if the key still has that stamp. If such
+    /// a request has no value, it only checks the stamp.
     case outdate = 31
     /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
     case outdateBuckets = 32
@@ -59,7 +60,7 @@ package enum RequestKind: UInt32, Sendable {
     /// Sets several keys, or removes them with the `tombstone` flag. The payload is a ``WirePairs``. The response has the first write's
     /// stamp, and one byte per key, which is 1 if that key must be retried individually.
     case setMany = 34
-    /// Compares the sender's stamp of an `Everywhere` value. The receiver returns a newer value, or responds once it has caught up.
+    /// Compares stamps of an `Everywhere` value. If the receiver's value is newer, it returns the value. If older, it catches up first.
     case everywhere = 35
     /// Renews the sender's ``OwnershipLease``. The receiver responds with `notOwner` if it has declared the sender dead.
     case renewLease = 50
@@ -67,9 +68,9 @@ package enum RequestKind: UInt32, Sendable {
     case noteReads = 51
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
-    /// Locks and reads keys for the transaction `updateLock`, or only reads them if `updateLock` is zero. The payload is a ``WireKeys``,
-    /// `ttlMilliseconds` is the caller's timeout, and the flags are `value` and `readOnly`. The response is a `LockReply` for a prefix of
-    /// the keys.
+    /// Locks and reads keys for the transaction whose ID is in `updateLock`. If that is zero, the keys are only read. The payload is a
+    /// ``WireKeys``, `ttlMilliseconds` is the caller's timeout, and the `value` and `readOnly` flags apply. The response is a `LockReply`,
+    /// which may cover only the first keys.
     case lock = 80
     /// Releases the locks of the transaction `updateLock`. The payload is a ``WireKeys``.
     case unlock = 81
@@ -109,7 +110,7 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let small = RequestFlags(rawValue: 1 << 17)
     /// For `pull`, and for `get` with `fallback`, include expired values. The sender keeps them for as long as the receiver does.
     package static let expired = RequestFlags(rawValue: 1 << 18)
-    /// Makes a `get` in a strict cache a one-way request to refresh the value with this stamp, which the caller has just read.
+    /// For `get` in a strict cache, asks for a refresh of the value with this stamp, which the caller has just read. No response is sent.
     package static let refresh = RequestFlags(rawValue: 1 << 19)
     /// For `get`, the caller can load the key itself, so the response may be `load`.
     package static let loads = RequestFlags(rawValue: 1 << 20)
@@ -119,7 +120,7 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let failed = RequestFlags(rawValue: 1 << 22)
     /// For `change`, the new value keeps the expiry of the old one.
     package static let keepExpiry = RequestFlags(rawValue: 1 << 24)
-    /// For `look`, the caller lost a conflict and waits for the key's update lock. For `change`, it releases the lock without writing.
+    /// For `look`, wait for the key's update lock, because the caller lost a conflict. For `change`, release the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
     /// For `read`, `get` and `look`, include the value's tags. Only peers of commit a5176cb need the flag; newer peers always send tags.
     package static let tags = RequestFlags(rawValue: 1 << 26)
@@ -157,8 +158,9 @@ package enum ResponseStatus: UInt32, Sendable {
     case unsupported = 8
     // Do not reuse 9 and 11, which older versions send.
     case valueTooLarge = 10
-    /// For `apply`, `superseded` means that a newer entry is stored, and `forgotten` that only the eviction watermark covers the write.
+    /// For `apply`, the receiver already has a newer entry.
     case superseded = 12
+    /// For `apply`, the receiver did not keep the entry, but its eviction watermark rejects older writes.
     case forgotten = 13
     /// For `apply`, the receiver does not store the slot.
     case notHolder = 14
@@ -169,8 +171,9 @@ package enum ResponseStatus: UInt32, Sendable {
     case malformed = 18
     /// For `read` and `store`, the receiver is not voting on the slot yet.
     case abstained = 19
-    /// For `read`, `held` means that the value exists but was not sent, and `removed` that the entry is a tombstone or has expired.
+    /// For `read`, the value exists but was not sent.
     case held = 20
+    /// For `read`, the entry is a tombstone or has expired.
     case removed = 21
     /// The `set` or `remove` was not applied, because its deadline had passed. A caller that is still waiting retries.
     case tooLate = 22
