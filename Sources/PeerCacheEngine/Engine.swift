@@ -13,7 +13,7 @@ package final class Engine: Sendable {
     package let links: CacheLinks
     package let updater: PlacementUpdater
     package let callers: RemoteCallers
-    /// The tasks that run single-key loaders and batch loaders. A loader that ignores cancellation counts until it returns.
+    /// The tasks that run single-key loaders and batch loaders. A cancelled loader counts against the task limit until it returns.
     package let loaders: TaskOwner, batches: TaskOwner
     package let hotKeys = HotKeys()
     private let tagForwarder: TagRemovalForwarder
@@ -27,8 +27,8 @@ package final class Engine: Sendable {
     ) {
         (self.cluster, self.store, self.loadsMax) = (cluster, store, loadsMax)
         (loaders, batches) = (TaskOwner(countMax: loadsMax), TaskOwner(countMax: loadsMax))
-        // The near cache and the sharer directory (which peers near-cache which keys) together get `memoryBytes / 8`. The directory needs
-        // less, because a 32-byte directory entry tracks a near-cache entry of a few hundred bytes.
+        // The near cache shares an eighth of the memory with the sharer directory, which records which peers near-cache which keys. The
+        // directory gets the smaller part, because it needs only 32 bytes to track a near-cache entry of a few hundred bytes.
         let sharerBytes = memoryBytes / 64, nearBytes = memoryBytes / 8 - sharerBytes
         let near = NearStore(limits: .init(entriesMax: max(16, nearBytes / 128), costMax: nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: sharerBytes)

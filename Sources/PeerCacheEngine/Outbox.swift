@@ -1,4 +1,4 @@
-/// A queue of the changed keys (without values) and cleared caches that have yet to be sent to the tier or another region. It does no I/O.
+/// Queues changes for the tier or another region: changed keys (without values) and cleared caches. It does no I/O.
 package struct Outbox: Sendable {
     package typealias Waiter = @Sendable () -> Void
 
@@ -36,9 +36,8 @@ package struct Outbox: Sendable {
     }
     private struct Pending<Value: Sendable>: Sendable {
         var value: Value
-        /// Whether the item is part of a batch that is being sent.
         var isInFlight = false
-        /// The number of writes that are stamped but not visible yet. Sending the key now would give the tier its previous value.
+        /// The number of writes that are stamped but not stored yet. The key is held back until then, or the tier would get the old value.
         var writes = 0
         var waiters: [Waiter] = []
     }
@@ -52,7 +51,7 @@ package struct Outbox: Sendable {
     private var bytes = 0
     private var highest = Stamp.zero
 
-    /// The bytes charged for each key's entries in the table and the queue, in addition to the key itself.
+    /// The estimated bookkeeping bytes for one queued key. They count against the memory limit, in addition to the key's own bytes.
     private static let overhead = 192
     static let batchMax = 128
 
@@ -133,7 +132,7 @@ package struct Outbox: Sendable {
 
     // MARK: Sending
 
-    /// Returns the next batch to send. Clears go first, in their own batch, because later writes must be stored above their watermark.
+    /// Returns the next batch to send. Clears go first, in their own batch, so that later writes are stored on top of the cleared state.
     package mutating func nextBatch() -> Batch {
         var batch = Batch()
         for (cache, pending) in clears where !pending.isInFlight {
@@ -180,7 +179,6 @@ package struct Outbox: Sendable {
         return waiters
     }
 
-    /// Requeues a batch that was not acknowledged.
     package mutating func requeue(_ batch: Batch) {
         for pendingClear in batch.clears { clears[pendingClear.cache]?.isInFlight = false }
         for change in batch.changes where changes[change.key] != nil {

@@ -27,7 +27,7 @@ package enum PluginEvent {
     case willChangePlacement(Routing)
     /// A new routing has been published. The `moved` slots have different owners than in `before`.
     case didChangePlacement(Routing, before: Placement, moved: [Slot])
-    /// A connection has opened, and messages posted now arrive before all requests. This event is sent twice for each connection.
+    /// A connection has opened. Messages that a plug-in posts now arrive before any request. This event is sent twice for each connection.
     case connectionOpened(PeerConnection)
     /// The peer continues under a new id, with an empty store.
     case newIdentity(PeerID)
@@ -57,7 +57,7 @@ package protocol WriteObserver: Sendable {
     func stored(_ key: OwnedKey)
     /// This peer has received a write as a replica.
     func replicated(_ hash: UInt64)
-    /// The values with one of the tags, or all values if `tags` is `nil`, have been removed on all members.
+    /// Called after all members have removed the values that have one of `tags`, or all values if `tags` is `nil`.
     /// - Parameter isRelayed: Whether an observer peer made the removal, in which case every member gets this call on its behalf.
     func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool)
 }

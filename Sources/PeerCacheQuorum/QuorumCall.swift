@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 
-/// Runs one attempt of a strict read or write under one placement, by driving the pure ``QuorumRead`` or ``QuorumWrite``. It advances on
-/// whichever thread delivers a response, so only the caller's task waits.
+/// Runs one attempt of a strict read or write under one placement. ``QuorumRead`` or ``QuorumWrite`` decides each step, and this class
+/// sends the requests. Each response is handled on the thread that delivers it, so only the caller's task has to wait.
 final class QuorumCall: Sendable {
     enum Outcome: Sendable {
         case hit(FoundValue)
@@ -10,7 +10,7 @@ final class QuorumCall: Sendable {
         case stored(Stamp)
         /// Too many voters dropped the value instead of storing it, and a retry under this placement would not help.
         case dropped(Stamp)
-        /// Too few voters responded, or the placement changed. The stamp is that of the write, if one was minted.
+        /// Too few voters responded, or the placement changed. The stamp is the write's stamp, or `nil` if none was created.
         case noQuorum(Stamp?)
         case cancelled(Stamp?)
     }
@@ -22,7 +22,6 @@ final class QuorumCall: Sendable {
 
     private struct State {
         var work: Work
-        /// The values received so far, by voter index.
         var values: [Int: FoundValue] = [:]
         var waiter: CheckedContinuation<Outcome, Never>?
         var outcome: Outcome?
@@ -166,7 +165,6 @@ final class QuorumCall: Sendable {
         }
     }
 
-    /// Sends requests to the remaining voters, because one voter is slow.
     private func queryRemainingVoters() {
         let remaining: [Int] = state.withLock { state in
             guard state.outcome == nil else { return [] }
@@ -182,7 +180,7 @@ final class QuorumCall: Sendable {
         for voter in remaining { query(voter) }
     }
 
-    /// Fetches the value from a voter. This runs in a task, because a large value may be queued, and is cancelled when the call finishes.
+    /// Fetches the value from a voter. This runs in a task, because a large value may have to queue. ``finish(_:)`` cancels the task.
     private func fetch(from voter: Int) {
         let other = voters[voter]
         if other == cluster.me { return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: true)) }
@@ -286,7 +284,8 @@ final class QuorumCall: Sendable {
                 }
                 state.work = .read(read)
             case .write(var write, let content):
-                // A voter that dropped a value has not acknowledged the write. A dropped removal still takes effect, so it does count.
+                // A voter may drop a write instead of storing it. A dropped value does not count towards the quorum. A dropped removal does
+                // count, because it still takes effect.
                 switch status {
                 case .ok, .superseded: write.acked(voter)
                 case .forgotten: if content.isRemoval { write.acked(voter) } else { write.recordUnstorable(voter) }

@@ -4,7 +4,6 @@ internal import PeerCacheEngine
 /// owner (`Protocol.md, "Strict caches"`).
 struct StrictCache: Consistency, KeyHolder {
     let cache: UntypedCache
-    /// The slots on which this peer votes.
     let votes: VoteTable
     var cluster: Cluster { cache.cluster }
     var quorumSizes: QuorumSizes { votes.quorumSizes }
@@ -147,13 +146,13 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Loads at the owner
 
-    /// Announces the lease to a quorum, so that every later write gets a higher stamp, and then loads the key. The result is stored only if
-    /// the placement has not changed in the meantime.
+    /// Loads a key as its owner. A quorum of voters first learns the lease's stamp, so that any write during the load gets a higher stamp
+    /// and wins. The result is stored only if the placement has not changed in the meantime.
     func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
         var stamp = lease.stamp
         do {
             for _ in 0..<5 {
-                // This read also announces the lease to the voters, because every frame carries this peer's clock, which is past the lease.
+                // This read also moves the voters' clocks past the lease's stamp, because every frame carries this peer's clock.
                 guard let (outcome, placement) = try await readByQuorum(key, responsesMin: quorumSizes.leaseQuorum) else { break }
                 switch outcome {
                 case .hit(let found) where found.stamp > lease.replaced: return .value(LoadedValue(found))
@@ -171,7 +170,7 @@ struct StrictCache: Consistency, KeyHolder {
         } catch { return .failed(error) }
     }
 
-    /// Returns the value that a load replaces: the quorum's value, or an expired local value if the quorum reported nothing newer.
+    /// Returns the value that a load replaces. After a quorum miss, this is the expired local value, unless a voter has a newer stamp.
     private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> FoundValue? {
         switch outcome {
         case .hit(let found): found
@@ -194,7 +193,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Writes
 
-    /// Writes to a quorum. All retries reuse the first stamp, because a new one could let this write overwrite a later one.
+    /// Writes to a quorum. Retries reuse the first stamp. With a new stamp, a retry could overwrite a write made in the meantime.
     func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
         let deadline = quorumDeadline
         var firstStamp: Stamp?

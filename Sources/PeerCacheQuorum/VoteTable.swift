@@ -1,7 +1,7 @@
 package import PeerCacheEngine
 
-/// The slots on which this peer votes for the strict caches of one scheme. The ``VoterDriver`` publishes them, and requests read them
-/// without a lock.
+/// The slots on which this peer votes. Strict caches with the same quorum sizes share one table. The ``VoterDriver`` updates the table, and
+/// requests read it without a lock.
 package final class VoteTable: Votes {
     package let quorumSizes: QuorumSizes
     private let digest = Atomic<UInt64>(0)
@@ -9,8 +9,8 @@ package final class VoteTable: Votes {
 
     init(_ scheme: QuorumSizes) { self.quorumSizes = scheme }
 
-    /// Whether this peer votes on a slot under a placement. Check this both before and after casting a vote. If another peer seals this
-    /// peer between the two checks, the sealing peer may never learn of the vote.
+    /// Whether this peer votes on a slot under a placement. Check this both before and after casting a vote. A new voter may *seal* this
+    /// peer in between, which makes it stop voting. The new voter might never learn of that vote, so the vote must not count.
     package func contains(_ slot: Slot, placement: UInt64) -> Bool {
         digest.load(ordering: .sequentiallyConsistent) == placement && slots[slot] == 1
     }

@@ -1,12 +1,13 @@
 package import PeerCacheEngine
 
-/// Drives one ``VoterMachine`` for each scheme of strict caches: it passes them placements and answers, and carries out their effects.
+/// Drives the ``VoterMachine``s, which decide on which slots this peer may vote. Strict caches with the same quorum sizes share a machine.
+/// The driver feeds placements and responses into the machines, and carries out their effects.
 ///
-/// The machines can compute for seconds if members change faster than the voters can follow, or if slots have lost their quorum. They
-/// therefore have their own lock and run on their own queue, so that neither primary-backup caches nor the application's tasks wait
-/// for them. Only a placement change waits for the step in progress. The lock is taken before the ``Replicator``'s, never after it.
+/// A machine can compute for seconds if members change faster than the voters can follow, or if slots have lost their quorum. The machines
+/// therefore have their own lock and queue, so that they do not hold up primary-backup caches or the application's tasks. Only a placement
+/// change waits for a running step. To avoid deadlock, take this lock before the ``Replicator``'s lock.
 package final class VoterDriver: Plugin {
-    /// The machine of one scheme.
+    /// The machine and vote table for one combination of quorum sizes.
     package struct Voter: Sendable {
         package let votes: VoteTable
         package var machine: VoterMachine
@@ -27,9 +28,8 @@ package final class VoterDriver: Plugin {
         var isBusy = false
     }
 
-    /// The maximum number of schemes at one peer.
+    /// The maximum number of different quorum sizes that one peer supports.
     package static let quorumSizesMax = 8
-    /// The maximum number of seal requests that wait for the queue.
     static let maxQueuedSeals = 1_024
 
     package let state: Lock<State>
@@ -59,12 +59,12 @@ package final class VoterDriver: Plugin {
         state = Lock(State(me: cluster.me))
     }
 
-    // MARK: Schemes
+    // MARK: Quorum sizes
 
-    /// Returns the votes of a scheme, and adds the scheme if it is new. Returns `nil` if there are too many schemes.
+    /// Returns the vote table for the given quorum sizes, and creates it if needed. Returns `nil` if there are too many tables.
     package func votes(of scheme: QuorumSizes) -> VoteTable? { knownVotes(of: scheme) ?? state.withLock { add(scheme, to: &$0) } }
 
-    /// Returns the votes of a scheme without waiting for the machines, or `nil` if the scheme has not been added.
+    /// Returns the vote table for the given quorum sizes, or `nil` if there is none yet. This does not wait for the machines.
     func knownVotes(of scheme: QuorumSizes) -> VoteTable? { summary.withLock { $0.votes.first { $0.quorumSizes == scheme } } }
 
     private func add(_ scheme: QuorumSizes, to state: inout State) -> VoteTable? {
@@ -129,15 +129,14 @@ package final class VoterDriver: Plugin {
             self.isTickScheduled.store(false, ordering: .relaxed)
             if cluster.tasks.isStopped { return }
             for scheme in schemes { self.handle(.tick, scheme) }
-            self.cluster.changes.notify()  // A leaving peer waits for `pendingHandoffCount`.
+            self.cluster.changes.notify()  // Wake a leaving peer, which waits for `pendingHandoffCount` to reach zero.
         }
     }
 
-    /// Answers another peer's seal request on the queue.
-    ///
+    /// Answers a seal request, with which a slot's new voter asks this peer to stop voting under earlier placements. Runs on the queue.
     /// - Parameters:
-    ///   - deadline: The monotonic time in nanoseconds at which the asker gives up and asks again. If expired requests were answered,
-    ///     a backlog would never shrink.
+    ///   - deadline: The monotonic time in nanoseconds at which the sender gives up and retries. Expired requests are skipped, because
+    ///     otherwise a backlog would never shrink.
     ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
     package func respond(
         _ seal: Seal, _ scheme: QuorumSizes, until deadline: Int64,
@@ -160,7 +159,8 @@ package final class VoterDriver: Plugin {
             }
             return (state.voters[position].machine.answer(seal), false)
         }
-        // Add a machine for an unknown scheme, because this peer must vote with its watermarks. The sender will retry the seal.
+        // No local cache has these quorum sizes, but this peer must still vote, using its eviction watermarks. A machine was added above
+        // and now needs the placement. The sender will retry the seal.
         if isNew { cluster.tasks.start { self.requestPlacement() } }
         return response
     }
@@ -206,7 +206,7 @@ package final class VoterDriver: Plugin {
             case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.quorumSizes == scheme }.map(\.index))
             case .discard(let slot): replicator.discard(slot, replicas) { $0.quorumSizes == scheme }
             case .reset(let slot):
-                // All earlier writes are below the new watermark, so reads of them are misses.
+                // Raise the slot's eviction watermarks above all earlier writes, so that reads of those writes miss.
                 let stamp = cluster.makeStamp(above: .zero)
                 let droppedCaches = Set(caches.all.filter { $0.quorumSizes == scheme }.map(\.index))  // Used only for lookups.
                 for bucket in BucketIndex.all(of: slot) {

@@ -40,7 +40,7 @@ package struct VoterServer: Plugin {
         return true
     }
 
-    /// Returns nil after refusing a request on which this peer cannot vote.
+    /// Returns the context for voting on a request. If this peer cannot vote on it, this refuses the request and returns `nil`.
     private func ballot(_ message: IncomingMessage, _ scheme: QuorumSizes?, _ placement: UInt64) -> Ballot? {
         let reply = message.reply, cache = voters.caches[message.cache]
         guard let scheme, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.quorumSizes == scheme }) ?? true else {
@@ -56,7 +56,7 @@ package struct VoterServer: Plugin {
         return Ballot(reply: reply, cache: cache, hash: secret.hash(message.key), votes: votes, placement: placement)
     }
 
-    /// Returns the response for a peer that cannot vote, either because it has a different placement or because it is not ready.
+    /// Returns the response to send when this peer cannot vote, either because it has a different placement or because it is not ready.
     private func abstention(under placement: UInt64) -> Response {
         let digest = cluster.routing.digest
         return digest == placement ? .rejected(.abstained) : .notOwner(placement: digest)

@@ -77,7 +77,7 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
 
     package var isHosted: Bool { hostedFingerprint != nil }
 
-    /// Returns whether a registration with these types replaces an existing one with the types `others`.
+    /// Returns whether a registration with these types takes the place of an existing registration that has the types `others`.
     package func replaces(_ others: CacheTypes) -> Bool {
         if isHosted { return others.isHosted && self != others }
         return self != .untyped && (others == .untyped || others.isHosted)

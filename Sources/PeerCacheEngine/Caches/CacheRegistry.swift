@@ -23,13 +23,13 @@ package final class CacheRegistry: Sendable {
 
     private let state = Lock(State())
 
-    /// The error of the first registration that has failed.
     package var firstError: (any Error)? { state.withLock { $0.firstError } }
     /// The valid caches, in the order of their registration.
     package var all: [UntypedCache] { state.withLock { $0.all } }
     /// The caches by their index in the store. Use this only for lookups, because its order is not deterministic.
     package var byIndex: [CacheIndex: UntypedCache] { state.withLock { $0.byIndex } }
-    /// The valid caches, plus those still referenced after being replaced (their loads may be running) or after their peer was released.
+    /// The valid caches, plus old caches that something still refers to. A replaced cache may have running loads, for example, and the
+    /// application may keep a cache after it has released the peer.
     package var inUse: [UntypedCache] { state.withLock { $0.all + $0.released.compactMap(\.cache) } }
 
     package subscript(name: String) -> UntypedCache? { state.withLock { $0.byName[name] } }

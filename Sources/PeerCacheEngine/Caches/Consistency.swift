@@ -1,7 +1,6 @@
 /// The strategy by which local callers read and write keys: through the key's owner (``PrimaryBackupCache``) or a quorum of its voters
 /// (``StrictCache``). An option that changes how keys are read or written belongs behind this protocol.
 package protocol Consistency: Sendable {
-    /// - Parameter callerCanLoad: Whether the caller can load the key itself.
     func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome
     /// Returns the key's fresh value from whichever peer stores it, without starting or waiting for a load.
     func readCached(_ key: HashedKey) async throws -> FoundValue?
@@ -29,12 +28,11 @@ package protocol KeyHolder: Sendable {
 
 /// The result of a read, which is either final or asks the caller to load the key.
 package enum ReadOutcome: Sendable {
-    /// The value, or `nil` if the key has none.
     case found(FoundValue?)
     /// The caller must load the key and then end the lease.
     case lease(LoadLease)
 
-    /// The value that was found, or the one that the lease is to replace.
+    /// The value that was found. For a lease, this is the old value that the load will replace.
     package var value: FoundValue? {
         switch self {
         case .found(let found): found
@@ -43,7 +41,7 @@ package enum ReadOutcome: Sendable {
     }
 }
 
-/// The state captured when a load begins. The result is stored under this stamp, and only if the placement has not changed since.
+/// Records when a load began. The loaded value is stored with `stamp`, provided that the placement is still the same by then.
 package struct LoadToken: Sendable {
     package var stamp: Stamp
     /// The digest of the placement.

@@ -37,7 +37,7 @@ extension UntypedCache {
     /// Records a miss by a local caller.
     /// - Parameters:
     ///   - source: Either `loaded` or `absent`.
-    ///   - reported: The reason given by the owner or the codec. If `nil`, it comes from the local store or from the ``history``.
+    ///   - reported: The reason that the owner or the codec gave. If `nil`, the reason is looked up in the local store or ``history``.
     func recordMiss(_ key: HashedKey, _ source: ValueSource, _ reported: WireMiss?) {
         let reason = reported ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : history.lastMiss(key.hash))
         counters.add(reason?.counter ?? .missedUntold)
@@ -75,7 +75,7 @@ final class LostSlotTracker: Sendable {
     private static let rememberedMilliseconds: UInt64 = 600_000
     private static let placementsMax = 4
 
-    /// Records the peers that are dead in a new member list but were placed in the previous one.
+    /// Records which peers have died since the previous routing. Only peers that were part of its placement count.
     /// - Parameter now: The current time, in milliseconds since 1970.
     func update(_ view: MembershipView, after before: Routing, now: UInt64) {
         let placed = Set(before.view?.placed.map(\.id) ?? [])

@@ -1,4 +1,5 @@
-/// Records where recent reads were served, for `explain`. The table has a fixed size and one word per key, and collisions overwrite.
+/// Records where recent reads were served from, so that `explain` can report it. Each read is packed into one word of a fixed-size table,
+/// and overwrites the record of any other key at the same position.
 package struct ReadHistory: Sendable {
     private static let count = 1024
     private let words = AtomicWords(count: ReadHistory.count)

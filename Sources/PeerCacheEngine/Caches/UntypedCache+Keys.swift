@@ -1,4 +1,5 @@
-/// Lists a cache's keys page by page. Every member is queried, and the page ends at the earliest bucket where any of them stopped.
+/// Lists a cache's keys page by page. Every member lists its own keys in bucket order, and may stop at a different bucket. A page ends at
+/// the earliest of those buckets, because the merged list is complete only up to there.
 extension UntypedCache {
     /// - Parameter cursor: The index of the first bucket to list. A bucket index has the same meaning on all peers.
     /// - Returns: A page of keys, and the cursor for the next page, or `nil` if this is the last one.
@@ -31,8 +32,8 @@ extension UntypedCache {
         for listing in listings { page.add(listing, secret) }
         let incomplete = page.incompleteSlots
         if !incomplete.isEmpty {
-            // Some slots are being transferred, and the old replica keeps each slot until the new replica has all of it. Two passes
-            // therefore find every key: the old replica lists it in the first pass, or the new replica in the second.
+            // Some slots are being transferred, so ask for them twice. An old replica keeps a slot until the new replica has all of it. So
+            // if the old replica no longer has a key in the first pass, the new replica lists it in the second.
             for _ in 0..<2 {
                 let query = WireListing(next: cursor, slots: incomplete)
                 guard let nextPass = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }
@@ -78,7 +79,8 @@ extension UntypedCache {
         }
     }
 
-    /// Queries all present members, including this one. Returns `nil` if more than `maxUnresponsive` do not respond under this placement.
+    /// Queries all present members, including this peer. Returns `nil` if more than `maxUnresponsive` of them fail to respond or have a
+    /// different placement.
     private func queryMembers(_ query: WireListing, _ routing: Routing, _ deadline: Deadline, maxUnresponsive: Int) async throws
         -> [WireListing]?
     {
@@ -125,8 +127,8 @@ extension UntypedCache {
 }
 
 extension CacheRequest {
-    /// Serves a listing request off the event loop, because it may scan thousands of buckets. The placement must match the caller's,
-    /// because two peers that each consider the other to be a slot's owner would both omit the slot.
+    /// Serves a listing request off the event loop, because it may scan thousands of buckets. The placement must match the caller's.
+    /// Otherwise, two peers could each think that the other owns a slot, and neither would list its keys.
     func listKeys(under placement: UInt64) {
         guard let query = try? WireListing(message.body) else { return reply.reject(.malformed) }
         callers.offload(reply.connection) { [cache, reply] in

@@ -2,7 +2,7 @@
 extension UntypedCache {
     // MARK: Reading
 
-    /// Returns the time to pass to the store so that it treats values in their stale window as expired.
+    /// Returns `now` plus the stale window. The store keeps values that long past their TTL, so a lookup at this time skips stale ones.
     func freshnessCutoff(at now: Tick) -> Tick { now.later(by: staleWindow) }
 
     /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` may run under the store's lock,
@@ -63,7 +63,6 @@ extension UntypedCache {
         return nil
     }
 
-    /// Returns the metadata of the key's entry, which may be a tombstone.
     package func storedInfo(_ key: KeyView) -> EntryInfo? { store.entryInfo(id(key.hash), key.bytes.bytes) }
 
     /// Returns the key's latest known stamp, which is the stamp of its entry, or the eviction watermark if it has none.
@@ -94,7 +93,7 @@ extension UntypedCache {
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = id(key.hash), now = cluster.clock.tick()
-        // Skip caches with a backing store, whose read-through values are also stored as fills although no loader produced them.
+        // A fill normally shows that the cache has a loader. This is not so with a backing store, whose values are stored as fills too.
         if case .value(_, _, .fill, _) = content, backingStore == nil, !hasStoredLoadedValue.load(ordering: .relaxed) {
             hasStoredLoadedValue.store(true, ordering: .relaxed)
         }
@@ -130,7 +129,7 @@ extension UntypedCache {
     /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
     package func nearToken(_ hash: UInt64) -> NearStore.Token? { usesNear ? near.token(hash: hash, cache: index.value) : nil }
 
-    /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older ones from now on. `nil` drops any entry.
+    /// Drops the key's near-cache entry if it is older than `stamp`, and keeps such values out from now on. `nil` drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
         key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
     }
@@ -140,8 +139,8 @@ extension UntypedCache {
         _ = near.invalidate(hash: key.hash, cache: index.value, key: key.bytes, upTo: stamp)
     }
 
-    /// Returns the stamp below which a write invalidates near-cache entries. In a versioned cache, a write can replace an entry that has a
-    /// higher stamp, so the result also takes the eviction watermark into account, which covers the replaced entry.
+    /// Returns the stamp below which a write invalidates near-cache entries. This is normally the write's own stamp. In a versioned cache,
+    /// however, a write can replace an entry with a higher stamp. The eviction watermark covers that entry, so use the maximum.
     package func nearInvalidationStamp(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
         types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
     }
@@ -163,8 +162,8 @@ extension UntypedCache {
         _ body: (EntryInfo, RawSpan, UInt64) -> Void
     ) -> Bool {
         var registration: (stamp: Stamp, near: UInt64)?
-        // The content is read without the store's lock, so register the reader first. Any later write then sends it an invalidation. A
-        // write between the two steps is detected by comparing the stamps.
+        // Register the reader before reading the value, so that any later write sends the reader an invalidation. No lock covers both
+        // steps, so a write can come in between. In that case the stamps differ, and the value must not be near-cached.
         if let reader, let info = storedInfo(key), !info.isTombstone, info.valueBytes <= limit {
             registration = (info.stamp, registerReader(key.hash, info.stamp, with: reader))
         }

@@ -95,8 +95,8 @@ package final class UntypedCache: Sendable {
         enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
     }
 
-    /// Enables the two options that session stores need for safety. An untyped registration can enable them on any existing cache, even a
-    /// cache that another peer announced, but it cannot change other options.
+    /// Enables the two options that session stores need for safety. These are the only options that an untyped registration can change on
+    /// an existing cache. This also works for a cache that is known only from another peer's announcement.
     package func enableOptions(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
         if keysAreSecret {
             hasSecretKeys.store(true, ordering: .relaxed)
@@ -118,7 +118,6 @@ package final class UntypedCache: Sendable {
     /// The strategy for reads and writes. It refers back to this cache, so it is created on each use, which does not allocate.
     package var consistency: any Consistency { if let votes { votes.strategy(for: self) } else { PrimaryBackupCache(cache: self) } }
 
-    /// The owner-side operations of a primary-backup cache.
     package var owner: KeyOwner { KeyOwner(cache: self) }
 
     /// The owner-side operations that primary-backup and strict caches have in common.
@@ -169,16 +168,15 @@ package final class UntypedCache: Sendable {
 /// The checks that run before each of the application's operations.
 extension UntypedCache {
     /// Waits until the peer has started. The wait counts against the call's timeout.
-    ///
-    /// - Returns: The deadline for the rest of the call (``Deadline/limit(to:_:)``), or `.max` if there was no need to wait. A caller that
-    ///   has already computed its deadline ignores it.
+    /// - Returns: The deadline for the rest of the call, to be passed to ``Deadline/limit(to:_:)``, or `.max` if there was no need to wait.
+    ///   Callers that already have a deadline ignore the result.
     @discardableResult
     package func prepare() async throws -> Int64 {
         if let failure { throw failure }
         if cluster.lifecycle.isRunning { return .max }
         let deadline = cluster.makeDeadline().nanoseconds
         try await cluster.lifecycle.waitUntilStarted()
-        // A peer that has only just started needs a few round trips to take over the key's slot.
+        // Leave the call at least 100 ms, because a peer that has just started needs a few round trips to take over the key's slot.
         return max(deadline, ClusterClock.monotonicNanoseconds + 100_000_000)
     }
 
@@ -210,7 +208,7 @@ extension UntypedCache {
     }
 }
 
-/// The underlying error of a load that was rejected because of overload. It is counted in `loadsRefused` only when a read gives up.
+/// The underlying error of a load that was rejected because of overload. `loadsRefused` counts only rejections that fail a read.
 struct TooManyLoads: Error, CustomStringConvertible {
     var description: String { "Too many loaders are running (`limits.loadsMax`), or too many callers are waiting for one load." }
 }

@@ -6,7 +6,7 @@ extension UntypedCache {
 
     package enum Fetched {
         case found(FoundValue)
-        /// The peer has no value. The stamp is the highest with which it evicted or removed the key.
+        /// The peer has no value. The stamp is the peer's latest known stamp for the key, which covers removals and evictions.
         case absent(Stamp)
         /// The peer will never send the value, for example because its cache of that name has different types.
         case refused

@@ -1,5 +1,5 @@
-// The caller's side of reads and writes. An operation enters at `UntypedCache`, continues in ``PrimaryBackupCache`` unless the cache is strict,
-// and ``KeyClient`` routes it to the key's owner. The owner's side is in `OwnerReads.swift` and `OwnerWrites.swift`.
+// The caller's side of reads and writes. An operation starts in `UntypedCache`. Unless the cache is strict, ``PrimaryBackupCache`` then
+// uses ``KeyClient`` to route it to the key's owner. The owner's side is in `OwnerReads.swift` and `OwnerWrites.swift`.
 
 extension UntypedCache {
     /// Reads a key from the local store, its owner or voters, another replica, or the loader. Returns `nil` if the key has no value.
@@ -20,7 +20,7 @@ extension UntypedCache {
         return found
     }
 
-    /// Reads a key for a caller that can load it itself, and that may therefore be granted the lease.
+    /// Reads a key for a caller that has its own way to load it. On a miss, the caller may receive the lease and must then load the key.
     package func readOrLease(_ key: HashedKey) async throws -> ReadOutcome {
         let outcome = try await outcome(key, callerCanLoad: true)
         switch outcome {
@@ -92,7 +92,7 @@ extension UntypedCache {
     }
 }
 
-/// Routes an operation to the key's owner, and retries it at the successor if the owner fails. ``CallerOperation`` makes the decisions.
+/// Routes an operation to the key's owner, and retries it at the next owner if the first fails. ``CallerOperation`` decides each step.
 package struct KeyClient {
     /// The cache's own cluster, or that of another region.
     package let cluster: Cluster
@@ -204,7 +204,6 @@ extension PrimaryBackupCache {
         if cache.loader == nil { cache.unansweredReads.add(1, ordering: .relaxed) }
     }
 
-    /// Reads a key that this peer owns.
     private func readAsOwner(_ key: HashedKey, callerCanLoad: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
         switch cache.owner.read(key.hash, cluster.routing, callerCanLoad: callerCanLoad, lookUp: { cache.owner.storedValue(key) }) {
         case .found(let found): return .done(.found(found))
@@ -227,7 +226,8 @@ extension PrimaryBackupCache {
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, callerCanLoad: Bool, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
         let loader: Request.Loader = callerCanLoad ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
-        // Even an owner without a loader may be waiting for a `getOrLoad`, so apply the deadline only if the owner is unresponsive.
+        // An owner without a loader may still be waiting for another caller's `getOrLoad`. So give it the full load timeout, and apply the
+        // shorter deadline only if it becomes unresponsive.
         var callTimeout = cache.remoteLoadTimeout
         if loader == .owner { callTimeout.silenceDeadline = deadline.nanoseconds }
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
@@ -249,7 +249,7 @@ extension PrimaryBackupCache {
         }
     }
 
-    /// Reads a key with a `readForUpdate` request, because owners of all versions serve that request without loading.
+    /// Reads a key without loading it. This sends `readForUpdate`, because owners of every PeerCache version answer that without loading.
     package func readCached(_ key: HashedKey) async throws -> FoundValue? {
         try await client.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
             step, routing, deadline -> KeyClient.Attempt<FoundValue?> in
@@ -346,7 +346,7 @@ extension PrimaryBackupCache {
         try await write(content, to: key, olderThan: nil)
     }
 
-    /// - Parameter written: The stamp of a journaled write to replay, which removes only older entries, or `nil` for an ordinary write.
+    /// - Parameter written: `nil` for an ordinary write. For a journal replay, the journaled write's stamp. Only older entries are removed.
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
             guard case .send(let owner) = step else { return .failed(.refused(hasSamePlacement: true), notServingError) }
@@ -428,8 +428,8 @@ extension PrimaryBackupCache {
     }
 
     /// Returns the failed attempt for a key that this peer owns but cannot serve right now.
-    ///
-    /// The caller retries during a takeover or a lease lapse. Before this peer has joined it does not, because `prepare` already waited.
+    /// During a takeover or while the ownership lease has lapsed, the caller retries. If this peer has not joined its cluster yet, the
+    /// caller does not retry, because `prepare` has already waited for that.
     func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
         guard cache.replicator.lease.hasLapsed else {

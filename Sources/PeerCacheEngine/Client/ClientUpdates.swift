@@ -52,7 +52,7 @@ extension UntypedCache {
 extension PrimaryBackupCache {
     /// Reads the key at its owner, calls `decide`, and writes the result if the key's latest known stamp is unchanged.
     package func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
-        // Strict caches do not support updates, so also reject them when a test uses this cache to simulate a strict one.
+        // A test can use this type to simulate a strict cache. Reject the update in that case, as a real strict cache would.
         if cache.options.quorumSizes != nil { throw cache.updateUnsupportedError }
         var wantsLock = false
         return try await client.run(.update, key.hash) { step, routing, deadline -> KeyClient.Attempt<Result> in
@@ -70,7 +70,7 @@ extension PrimaryBackupCache {
         _ key: HashedKey, _ deadline: Deadline, wantsUpdateLock: Bool, _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> KeyClient.Attempt<Result> {
         let lockToken = await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock, until: deadline.nanoseconds)
-        // If the wait has timed out, `decide` could see a transaction that is only partly written.
+        // If the wait timed out, a transaction still has the key locked. Stop here, or `decide` could see only part of its writes.
         if cache.updateQueue.blocksWrite(of: key.bytes, updateLock: lockToken) { return notServing() }
         guard let versioned = await cache.owner.readForUpdate(at: key, updateLock: lockToken) else { return notServing() }
         // Release the key's update lock if we return without writing.

@@ -4,9 +4,9 @@ package struct KeyList: Sendable {
     /// The keys in the format of ``WireKeys``. Keys that exceed the size limit are included, but must not be sent.
     package private(set) var bytes: [UInt8] = []
     private(set) var hashes: [UInt64] = []
-    /// The offset in `bytes` at which each key ends.
     private var endOffsets: [Int] = []
-    /// A linear-probing hash table of each key's `index + 1`, where 0 is empty. Its size is a power of two, and it is at most half full.
+    /// A hash table with linear probing. An element is a key's index plus one, or 0 if empty. The table's size is a power of two, and it is
+    /// at most half full.
     private var table: [Int]
     private let secret: HashSecret
 

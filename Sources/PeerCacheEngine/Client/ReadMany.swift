@@ -10,7 +10,7 @@ extension UntypedCache {
 
     /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
     /// - Parameters:
-    ///   - deadline: A monotonic time in nanoseconds. An operation starts only if `now + 2 * longestDurationSoFar < deadline`.
+    ///   - deadline: A monotonic time in nanoseconds. A new operation starts only if the time left is over twice the longest one so far.
     ///   - operation: The operation, which receives the index of a key.
     /// - Returns: The results with their indices, in no particular order.
     package func loadMany<Output: Sendable>(
@@ -54,7 +54,8 @@ extension PrimaryBackupCache {
     /// The maximum total size of the keys in one request, which must fit in a frame.
     private static let batchBytesMax = 128 * 1024
 
-    /// The keys to request from one owner. Requests are sequential, because each loads up to ``LoadLimiter/maxConcurrency`` keys at a time.
+    /// The keys to request from one owner. The requests are sent one after another, because a single request can already make the owner
+    /// load ``LoadLimiter/maxConcurrency`` keys at once.
     private struct OwnerRequests: Sendable {
         let owner: PeerID
         /// The indices of the keys in the caller's list.
@@ -63,7 +64,6 @@ extension PrimaryBackupCache {
 
         init(owner: PeerID) { self.owner = owner }
 
-        /// Returns the next batch, or `nil` if all keys have been requested.
         mutating func next(_ keys: KeyList) -> Batch? {
             guard sentCount < indices.count else { return nil }
             var batch = Batch(), end = sentCount
@@ -83,7 +83,6 @@ extension PrimaryBackupCache {
     /// The keys of one request.
     private struct Batch: Sendable {
         var indices: ArraySlice<Int> = []
-        /// The keys in their wire encoding.
         var keys: [UInt8] = []
     }
 
@@ -168,7 +167,6 @@ extension PrimaryBackupCache {
         return own.isEmpty ? [] : readOwnedKeys(own, keys, tokens, routing, &results)
     }
 
-    /// Reads locally owned keys from the store, and returns those that missed.
     private func readOwnedKeys(
         _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ results: inout [BatchResult]
     ) -> [Missing] {

@@ -1,5 +1,6 @@
-/// Records this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner fails first,
-/// ``PendingRemovals`` makes the new owner drop the key's older entry. The write may be lost, but the old value cannot reappear.
+/// Records this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner fails before
+/// that, the new owner may still have the key's old value. The journal then *replays* the write: it has ``PendingRemovals`` remove that
+/// value. The write may be lost, but the old value cannot reappear.
 package final class WriteJournal: Sendable {
     private struct State {
         var journal: CallerJournal
@@ -29,7 +30,6 @@ package final class WriteJournal: Sendable {
     /// The number of writes that are waiting to be replicated.
     package var count: Int { state.withLock { $0.journal.count } }
 
-    /// Records a write that an owner has acknowledged.
     package func record(_ key: HashedKey, of cache: UntypedCache, _ stamp: Stamp, at owner: PeerID) {
         let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
         if !state.withLock({ $0.journal.record(entry, at: owner) }) { cluster.counters.add(.journalOverflows) }
@@ -40,10 +40,10 @@ package final class WriteJournal: Sendable {
         state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } }
     }
 
-    /// Polls live owners for replication progress, and replays the writes of departed ones. Called every 100 ms and on member changes.
-    ///
-    /// - Parameter wasDeclaredDead: Whether to replay all entries, as after a lapsed lease. If connections are refused, the other members
-    ///   can declare this peer dead before its lease has lapsed.
+    /// Asks live owners how far they have replicated, and replays the writes of owners that are gone. Called every 100 ms and whenever the
+    /// membership changes.
+    /// - Parameter wasDeclaredDead: If true, all entries are replayed, just as when this peer's lease lapses. This is a separate case
+    ///   because the other members can declare this peer dead before its lease lapses, if their connections to it are refused.
     package func tick(wasDeclaredDead: Bool = false) {
         let view = cluster.routing.view, generation = lease.generation
         let holdsLease = !wasDeclaredDead && (cluster.isObserver || lease.isHeld)

@@ -1,4 +1,4 @@
-/// Batch writes. Pairs are sent to each owner in batches, and any that a batch does not write are then written individually.
+/// Batch writes. Key-value pairs are grouped by owner and sent in batches. Pairs that a batch fails to write are retried individually.
 extension UntypedCache {
     package struct Pair: Sendable {
         package let key: HashedKey
@@ -95,7 +95,7 @@ extension UntypedCache {
     /// The maximum bytes of keys and values in flight to replicas. A connection drops replicated writes if its queue grows too long.
     private static let maxUnacknowledgedBytes = 512 * 1024
 
-    /// Writes keys that this peer owns. The writes are replicated without individual acknowledgements, and then confirmed per replica.
+    /// Writes keys that this peer owns. Instead of waiting for an acknowledgement of each write, this waits once for each replica.
     private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [UnwrittenPair] {
         var replicaIDs: [PeerID] = [], byteCount = 0, unwritten: [UnwrittenPair] = []
         for (position, index) in indices.enumerated() {
@@ -115,7 +115,7 @@ extension UntypedCache {
                 unwritten.append(UnwrittenPair(index))
                 continue
             }
-            // Journal the write, because a replica may have missed it, and this peer may be partitioned before that is repaired.
+            // Journal the write in case a replica has missed it. This peer could be partitioned before it can repair that replica.
             if !stored.others.isEmpty { writes.journal.record(key, of: self, stored.stamp, at: cluster.me) }
             for replica in stored.others where !replicaIDs.contains(replica) { replicaIDs.append(replica) }
             pendingRemovals.discard(key, of: self, upTo: sequenceNumber)
@@ -173,7 +173,8 @@ extension UntypedCache {
                     continue
                 }
                 let key = pairs[index].key
-                // The batch's first stamp is at or below this write's stamp, and above the key's previous entry.
+                // The response has only the batch's first stamp. That is enough, because it is newer than the key's previous entry and no
+                // newer than this write.
                 PrimaryBackupCache(cache: self).acknowledged(key, firstStamp, by: owner)
                 dropNear(key, below: nil)
                 pendingRemovals.discard(key, of: self, upTo: sequenceNumber)

@@ -5,7 +5,7 @@
 package final class CacheLinks: Sendable {
     private struct Link {
         let replacedName: String
-        /// Whether this peer has known both caches at once, so that invalidations reach both.
+        /// Whether invalidations are passed between the two caches. This starts once this peer knows both of them.
         var isActive = false
     }
 
@@ -41,8 +41,8 @@ package final class CacheLinks: Sendable {
     }
 
     /// Activates the links whose two caches are both known. Called every 100 ms, and before each invalidation.
-    ///
-    /// If this process invalidated entries in one cache before the link was active, the other cache missed that and is emptied once.
+    /// If this process invalidated entries in one cache before the link was active, the other cache missed those invalidations. It may
+    /// therefore have stale entries, so it is emptied once.
     func activateLinks() {
         for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
             guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil else { continue }

@@ -6,7 +6,6 @@ struct ClusterRemoval: Sendable {
     /// One attempt to reach all members.
     struct Attempt: Sendable {
         let stamp: Stamp
-        /// The digest of the caller's placement.
         let placement: UInt64
         /// The members other than the caller.
         let members: [MemberRecord]
@@ -73,7 +72,6 @@ struct ClusterRemoval: Sendable {
         return Attempt(stamp: stamp, placement: routing.digest, members: members.map(\.record), deadline: deadline)
     }
 
-    /// Asks the members concurrently, and returns those for which the request succeeded.
     private static func sendToAll(_ members: [MemberRecord], _ request: @escaping @Sendable (MemberRecord) async -> Bool) async -> [PeerID]
     {
         await withTaskGroup(of: PeerID?.self) { group in
@@ -100,7 +98,7 @@ extension UntypedCache {
         for observer in observers { observer.removed(tags: nil, from: self, upTo: stamp, isRelayed: false) }
     }
 
-    /// Invalidates this peer's stored and near-cache entries at or below the stamp. Results of loads with an older lease are not stored.
+    /// Invalidates this peer's stored and near-cache entries up to `stamp`. Loads that began before `stamp` will not store their results.
     func clearLocally(upTo stamp: Stamp) {
         store.raiseClearWatermark(index, to: stamp)
         near.raiseClearWatermark(index.value, to: stamp)

@@ -3,7 +3,7 @@
 package final class PendingRemovals: Sendable {
     enum Item: Hashable, Sendable {
         case key(OwnedKey)
-        /// A journal replay, which removes the key's entry if it is older than a write that a crashed owner had acknowledged.
+        /// A replay of a journaled write whose owner has crashed. It removes the key's entry if the entry is older than that write.
         case older(OwnedKey, than: Stamp)
         /// The tags of the cache that are in `State.tags`.
         case tags(CacheIndex)
@@ -27,7 +27,8 @@ package final class PendingRemovals: Sendable {
     }
 
     private struct State {
-        /// The pending items, each with the sequence number of its latest request. Only an attempt begun after that request completes it.
+        /// The pending items, each with the sequence number from when it was last enqueued. If an item is enqueued again while an attempt
+        /// to remove it is running, the number changes and the item needs another attempt.
         var items: [Item: UInt64] = [:]
         /// The retry queue. `next` is consumed from its end, and then refilled from `queued`. Both may contain completed items.
         var next: [Item] = [], queued: [Item] = []
@@ -42,7 +43,7 @@ package final class PendingRemovals: Sendable {
     private let bytesMax: Int
 
     private static let runningMax = 64
-    /// The bytes that a pending tag is charged, and the number of tags in one retry.
+    /// `tagCost` is how many bytes a pending tag counts against the memory limit. `tagsPerRetry` is the most tags that one retry sends.
     private static let tagCost = 48, tagsPerRetry = 4096
     package let recent = RecentInvalidations()
     private let cluster: Cluster
@@ -67,7 +68,6 @@ package final class PendingRemovals: Sendable {
 
     func hasTags(in cache: CacheIndex) -> Bool { !isIdle && state.withLock { $0.tags[cache] != nil } }
 
-    /// Whether the removal of one of the tags is pending.
     package func covers(_ tags: ValueTags, in cache: CacheIndex) -> Bool {
         guard !isIdle, !tags.isEmpty, let pending = state.withLock({ $0.tags[cache] }) else { return false }
         return tags.tags.contains { tag in
@@ -136,7 +136,7 @@ package final class PendingRemovals: Sendable {
 
     /// Starts retrying the pending removals. Called every 100 ms.
     package func tick() {
-        // Bound the loop, because a removal that fails immediately is requeued immediately, so the queue might never be empty.
+        // Limit the iterations. A removal that fails immediately goes straight back into the queue, so the queue might never empty.
         for _ in 0..<Self.runningMax {
             guard let first = next() else { return }
             let isStarted = cluster.tasks.start {

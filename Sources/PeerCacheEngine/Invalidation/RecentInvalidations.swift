@@ -1,7 +1,7 @@
 /// The keys that this process has invalidated most recently, with the stamps of their removals.
 ///
-/// A key's owner rejects stale values by itself. This table protects reads that bypass the owner by sharing a local load or by reaching a
-/// replica that missed the removal. The table has a fixed size, so a new key overwrites any earlier key at the same position.
+/// A key's owner rejects stale values by itself, but a read can bypass the owner. It may share a local load, or reach a replica that missed
+/// the removal. Such reads check this table. Its size is fixed, so a new key overwrites any earlier key at the same position.
 package final class RecentInvalidations: Sendable {
     package struct Entry: Sendable {
         package var stamp = Stamp.zero
@@ -11,7 +11,7 @@ package final class RecentInvalidations: Sendable {
 
     private static let slotCount = 1024
 
-    /// The key hash in each slot. It is written under the lock, and lets a read of any other key skip the lock.
+    /// The hash of the key at each position. Reads check it without the lock, so they take the lock only for recently invalidated keys.
     private let hashes = AtomicWords(count: RecentInvalidations.slotCount)
     private let entries = Lock([Entry](repeating: Entry(), count: RecentInvalidations.slotCount))
 
@@ -32,7 +32,7 @@ package final class RecentInvalidations: Sendable {
         return entries.withLock { hashes.base[slot].load(ordering: .relaxed) == hash ? $0[slot] : nil }
     }
 
-    /// Returns an upper bound on the stamps of the key's invalidations. A read must not share a local load whose start stamp is lower.
+    /// Returns a stamp at least as high as any invalidation of the key. A read must not share a local load that began before this stamp.
     func loadFence(for hash: UInt64) -> Stamp { entries.withLock { $0[Self.slot(hash)].stamp } }
 
     package func removeAll() { entries.withLock { $0 = [Entry](repeating: Entry(), count: Self.slotCount) } }

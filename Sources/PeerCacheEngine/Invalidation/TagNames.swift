@@ -35,7 +35,6 @@ extension UntypedCache {
         return tags
     }
 
-    /// Logs once for each cache that a loader has returned too many tags.
     func warnOfTooManyTags() {
         guard !hasWarnedOfTags.exchange(true, ordering: .relaxed) else { return }
         cluster.logger.warning(

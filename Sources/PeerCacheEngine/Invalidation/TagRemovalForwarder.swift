@@ -15,11 +15,11 @@ final class TagRemovalForwarder: Sendable {
 
     /// A member that was declared dead and has not caught up since.
     private struct Absence {
-        /// The lowest clock of a removal that may have completed without the member.
+        /// The earliest clock value that a removal can have if it completed while the member was considered dead.
         let since: UInt64
-        /// By cache, the highest clock of a removal that the member has missed.
+        /// For each cache, the clock value of the latest removal that the member has missed.
         var missedThrough: [CacheIndex: UInt64] = [:]
-        /// By cache, the highest clock of a removal that the member has missed and whose record has been discarded.
+        /// For each cache, the clock value of the latest missed removal that the log has discarded and can therefore no longer send.
         var discardedThrough: [CacheIndex: UInt64] = [:]
     }
 
@@ -49,11 +49,12 @@ final class TagRemovalForwarder: Sendable {
 
     func closed(_ connection: PeerConnection) { state.withLock { $0.links[connection.id] = nil } }
 
-    /// Sends records that this peer has just applied to the connected peers whose origin tags are not among `recipients`.
+    /// Forwards newly applied removals to the connected peers that the caller did not contact.
+    /// - Parameter recipients: The origin tags of the peers that the caller contacted.
     func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, except recipients: [UInt32]) {
         let recipients = Set(recipients), log = store.tagLog, latest = records.lazy.map(\.clock).max() ?? 0
-        // Count a removal as missed only if it was not addressed to the absent member. Otherwise, a returning peer whose log overflows
-        // while it catches up would make the rest of the cluster drop its values.
+        // If the caller sent the removal to the absent member, do not count it as missed. Otherwise, a returning member could overflow its
+        // own log while catching up, and would then make the rest of the cluster drop their values.
         state.withLock { state in
             for (id, var absence) in state.absences where !recipients.contains(id.originTag) {
                 absence.missedThrough[cache.index] = max(absence.missedThrough[cache.index] ?? 0, latest)
@@ -68,7 +69,6 @@ final class TagRemovalForwarder: Sendable {
         forward(records, of: cache) { !recipients.contains($0.peer.originTag) }
     }
 
-    /// Sends records to the connected peers that satisfy the predicate.
     func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, to isTarget: (PeerConnection) -> Bool) {
         for connection in state.withLock({ $0.links.values.map(\.connection) }) where isTarget(connection) {
             if !post(records, of: cache, to: connection) { retryLater(connection) }
@@ -80,7 +80,7 @@ final class TagRemovalForwarder: Sendable {
         guard let view = cluster.routing.view else { return }
         let lagging = state.withLock { state in
             for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
-                // A removal is stamped up to one request timeout before it completes.
+                // Go back by one request timeout, because a removal can be stamped that long before it completes.
                 let since = Self.clock(member.since, minusMilliseconds: UInt64(RequestTimeout.milliseconds(of: cluster.callTimeout)))
                 state.absences[member.record.id] = Absence(since: since)
             }
@@ -97,11 +97,11 @@ final class TagRemovalForwarder: Sendable {
         for connection in lagging { catchUp(connection) }
     }
 
-    /// Sends the records that the other peer may have missed.
     private func catchUp(_ connection: PeerConnection) {
         let absence = state.withLock { $0.absences[connection.peer] }, isLegacy = connection.record.hasLegacyTags
         if isLegacy, absence == nil { return }
-        // Go back to one tombstone lifetime before the other peer started, so that it can reject stale values from other members.
+        // Include removals from up to one tombstone lifetime before the other peer started. It needs them to reject stale values that other
+        // members may send.
         let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
         let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
         for cache in caches.all {

@@ -28,7 +28,7 @@ extension UntypedCache {
         _ = try? await prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
         if cluster.lifecycle.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
-        // The stamp is minted after queuing, so it is above every value that a concurrent read has let into the near cache.
+        // Queue the removal before creating its stamp. The stamp is then newer than any value that a concurrent read has near-cached.
         pendingRemovals.enqueue(tags, in: index)
         let clock = cluster.makeStamp(above: .zero).clock
         removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: clock) })
@@ -63,7 +63,7 @@ extension UntypedCache {
         if found.source == .own, votes == nil, cluster.routing.isOwned(key.hash) { return false }
         // A legacy owner does not report the tags of a value that it has just loaded.
         if found.tags.isEmpty { return loader != nil && cluster.hasLegacyTagMembers }
-        // Check the tag log too, because a removal moves there from the pending queue once it is acknowledged.
+        // Also check the tag log, because the removal may have been acknowledged during the read and left the pending queue.
         return pendingRemovals.covers(found.tags, in: index)
             || store.tagLog.isRemoved(found.tags, in: index, clock: found.stamp.clock)
     }
@@ -84,7 +84,8 @@ extension UntypedCache {
         return pending.covers(key, of: self) || pending.covers(tags, in: index) || pending.hasTags(in: index) && cluster.hasLegacyTagMembers
     }
 
-    /// Returns the indices of the keys to read individually, because batch responses lack the stamps and tags to check for invalidations.
+    /// Returns the indices of the keys that must be read individually. Checking a value against this process's invalidations requires its
+    /// stamp and tags, which batch responses omit.
     func indicesNeedingFence(in keys: KeyList) -> [Int] {
         let pending = pendingRemovals, placement = cluster.routing.digest
         if pending.hasTags(in: index) { return Array(0..<keys.count) }

@@ -15,12 +15,11 @@ extension UntypedCache {
         if usesNear, cluster.hasLegacyTagMembers { near.markPossiblyStale(cache: index.value) }
     }
 
-    /// Lets a reader share a running load although tags have been removed since the load began.
+    /// Describes a load that a reader can share even if tags have been removed since the load began.
     ///
-    /// The tags of a load are unknown until it ends. If the result turns out to have a tag that was removed before the reader joined, the
-    /// reader moves to a newer load. All such readers share that load, and none of them has to move twice.
-    ///
-    /// - Parameter makeMiss: Describes the load. Its argument is a stamp that a load must exceed to be shared.
+    /// A value's tags are unknown until its load ends, so they are checked then. If one of them was removed before the reader joined, the
+    /// reader waits for a newer load instead. All readers in that situation share the newer load, and no reader has to switch twice.
+    /// - Parameter makeMiss: Describes the load. It receives a stamp, and only loads that began after that stamp may be shared.
     func missCheckingTags(_ makeMiss: @escaping @Sendable (Stamp) -> SingleFlight.Miss) -> SingleFlight.Miss {
         var miss = makeMiss(.zero)
         let log = store.tagLog, latestRemoval = log.latestClock(in: index)
@@ -55,8 +54,8 @@ extension UntypedCache {
             return true
         }
         let stamp = try await removal.run()
-        // Send the removal twice if some peers use the legacy tag format. Such a peer clears its near cache on a removal, but could then
-        // cache an untagged response from an owner that had not received the removal yet.
+        // If some peers use the legacy tag format, send the removal a second time. Such a peer clears its near cache in the first round,
+        // but could refill it with an untagged value from an owner that the first round has not reached yet.
         if target.hasLegacyTagMembers { _ = try await removal.run(repeating: stamp) }
         return stamp
     }

@@ -1,5 +1,5 @@
-/// The right to load a key, which the owner grants to one caller on behalf of all waiters. The caller returns it with
-/// ``UntypedCache/end(_:of:_:)``.
+/// The right to load a key. The key's owner grants it to one of the waiting callers, who loads the key for all of them and reports the
+/// result with ``UntypedCache/end(_:of:_:)``.
 package struct LoadLease: Sendable {
     package enum Grantor: Sendable {
         /// This peer owns the key.
@@ -20,7 +20,6 @@ package struct LoadLease: Sendable {
     var grantor: Grantor
     /// The number by which the owner identifies the lease.
     package var number: UInt64 = 0
-    /// The value that the load will replace.
     package var old: FoundValue?
     /// The reason for the miss as reported by a remote owner, or `nil` if it can be determined locally.
     package var miss: WireMiss?
@@ -138,7 +137,7 @@ extension UntypedCache {
                 if !post(end) { _ = post(.abandoned) }
                 return nil
             }
-            // If the outcome may not have reached the owner, end the lease explicitly to unblock other readers. Duplicates are ignored.
+            // If the outcome may have been lost, also abandon the lease, so that other readers stop waiting. The owner ignores duplicates.
             switch await cluster.call(owner, message(end, of: lease, key), timeout: cluster.defaultTimeout) {
             case .value(let stale, _, _) where end.isFailure: return stale
             case .rejected(.valueTooLarge): _ = post(.tooLarge)
@@ -194,7 +193,7 @@ extension LoadLease.Outcome {
     var isAbandoned: Bool { if case .abandoned = self { true } else { false } }
     var isFailure: Bool { if case .failed = self { true } else { false } }
 
-    /// Classifies the lease holder's error. Cancellation and overload abandon the lease instead of failing it, so the next caller loads.
+    /// Converts the lease holder's error to an outcome. Cancellation and overload count as `abandoned`, so the next caller loads.
     package init(_ error: any Error) {
         let hasNotRun = Task.isCancelled || error is CancellationError || error.coded?.underlying is TooManyLoads
         self = hasNotRun ? .abandoned : .failed(error)
@@ -219,7 +218,6 @@ extension LoadLease.Outcome {
 }
 
 extension CacheRequest {
-    /// Handles a remote caller's report of the outcome of its load lease.
     func endLease(_ number: UInt64, replacing known: Stamp, _ outcome: Request.LeaseOutcome) {
         let (cache, key, reply, end) = (cache, key, reply, LoadLease.Outcome(outcome, message))
         guard let loads = callers.removeLease(number, of: cache, reply.connection) else { return reply.reject(.forgotten) }

@@ -42,7 +42,6 @@ extension UntypedCache {
         return key.withView(storedInfo)?.isTombstone == false ? .tombstone() : nil
     }
 
-    /// Returns whether the stored value has a higher source version than the loaded one.
     func isOutdated(_ loaded: LoadedValue, _ key: HashedKey) -> Bool {
         guard types.isVersioned, let stored = storedValue(key, orExpired: true) else { return false }
         return version(of: stored) > loaded.bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
@@ -50,7 +49,7 @@ extension UntypedCache {
 
     // MARK: Serving stale values
 
-    /// Returns the stored result for a load's waiters. An expired value is marked as not stored, so that it stays out of near caches.
+    /// Returns the cached result that a load's waiters can get instead. An expired value is marked as not stored, so it is not near-cached.
     package func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
         switch keyHolder.cachedFallback(key, known: known) {
         case .value(let found):
@@ -68,7 +67,6 @@ extension UntypedCache {
         return storedValue(key, orExpired: true).map { .value($0) }
     }
 
-    /// Returns whether the key has a cached absence that has not expired.
     func isKnownAbsent(_ key: HashedKey) -> Bool {
         guard let info = key.withView(storedInfo) else { return false }
         return info.isAbsence && !cluster.hasExpired(info.expiry)

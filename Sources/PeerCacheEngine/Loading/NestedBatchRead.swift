@@ -15,8 +15,8 @@ struct NestedBatchRead: Sendable {
     /// The results of earlier private loads. It is set only if the reader is this cache's own batch loader.
     private let privateLoads: PrivateLoads?
 
-    /// The nesting limit for private loads, so that a key that really depends on itself fails with `.loadTimedOut`. The limit is raised by
-    /// the size of the largest running batch, because each key of a batch may depend on the next.
+    /// How deeply private loads may nest. Without a limit, a key that really depends on itself would recurse instead of failing with
+    /// `.loadTimedOut`. The size of the largest running batch is added to the limit, because each key of a batch may depend on the next.
     private static let depthMax = 32
     /// How long a batch loader that reads its own cache waits for keys owned by other peers before it also loads those keys itself.
     private static let remoteDelay = Duration.milliseconds(100)
@@ -31,7 +31,7 @@ struct NestedBatchRead: Sendable {
         privateLoads = isRecursive ? context.privateLoads : nil
     }
 
-    /// - Parameter callerCanLoad: Whether the read is a `getOrLoad`, whose closure then replaces the private load.
+    /// - Parameter callerCanLoad: Whether the read is a `getOrLoad`. If so, its closure runs instead of a private load.
     func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         if let outcome = privateLoads?.outcome(of: key.bytes) { return outcome }
         if isRecursive, batcher.isLoading(key.bytes) { return try await readPrivately(key, callerCanLoad: callerCanLoad) }
@@ -44,8 +44,8 @@ struct NestedBatchRead: Sendable {
         }
     }
 
-    /// Reads many keys, and races a private load only for the keys that other peers own. Locally owned keys that miss get their private
-    /// load in ``read(_:callerCanLoad:)``. Loading them here too would double the loader's calls at each level of nesting.
+    /// Reads many keys. For keys that other peers own, a private load races the ordinary read. Locally owned keys are left out, because
+    /// ``read(_:callerCanLoad:)`` already does that when they miss. Doing it twice would double the loader calls at each level of nesting.
     func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let routing = cache.cluster.routing, indices = 0..<keys.count
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }

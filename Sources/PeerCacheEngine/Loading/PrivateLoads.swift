@@ -1,9 +1,9 @@
 /// Caches the results of the private (unshared, unstored) loads that one call of a batch loader causes. See ``NestedBatchRead``.
 ///
-/// Without this cache, a loader that reads each key's parent separately would load all ancestors again for every key. Reuse is safe because
-/// a result only reaches that one call of the loader, whose keys were leased before any of the private loads began.
+/// Without this cache, a loader that reads each key's parent separately would load all ancestors again for every key. The results are never
+/// too old to reuse: only that one loader call sees them, and it took the leases for its keys before any private load began.
 package final class PrivateLoads: Sendable {
-    /// Set while a private load enters a batch, so that the nested call of the loader shares its caller's results.
+    /// Passes the cache down to a nested call of the batch loader, so that it can reuse the results. It is set during a private load.
     @TaskLocal package static var joining: PrivateLoads?
 
     private static let countMax = 4_096

@@ -17,7 +17,6 @@ package final class CacheMetrics: Sendable {
     }
 
     package let labels: MetricLabels
-    /// The error from the most recent loader call that failed.
     package let loadError = Lock<(any Error)?>(nil)
     /// The latency of this process's operations. Near-cache hits are excluded, because reading the clock would slow them noticeably.
     package let operations = StripedHistograms<Operation>(.calls)
@@ -33,7 +32,7 @@ package final class CacheMetrics: Sendable {
 package enum CacheCounter: Int, CaseIterable, Sendable {
     /// Reads served by the near cache, by the local store, and by another peer.
     case nearHits, ownHits, peerHits
-    /// Misses by `MissReason`, whether or not a load then found a value. The last counts misses for which another peer gave no reason.
+    /// Misses by `MissReason`, even if a load then found a value. `missedUntold` counts misses for which another peer gave no reason.
     case missedNeverHeld, missedExpired, missedEvicted, missedRemoved, missedTagged, missedUndecodable, missedLost, missedUntold
     /// Loader calls on this peer, calls that threw or timed out, and reads that shared a running load.
     case loads, loadErrors, coalescedWaits
@@ -48,7 +47,6 @@ package enum CacheCounter: Int, CaseIterable, Sendable {
     case decodeFailures
     /// Loaded values that were not stored because of a newer write, removal or eviction watermark.
     case fillsForgotten
-    /// Loaded values that are too large to be stored.
     case valuesTooLarge
     /// Near-cache hits that were checked against the owner's entry, and those found to be stale.
     case nearSamples, nearStale

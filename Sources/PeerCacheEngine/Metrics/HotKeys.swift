@@ -7,7 +7,8 @@ package final class HotKeys: Sendable {
         package let bytes: [UInt8]
     }
     private struct State {
-        /// The estimated reads of each key. A new key replaces the least-read one and inherits its count, which is recorded as the error.
+        /// The estimated reads of each key. When the table is full, a new key replaces the least-read key and inherits its count. `error`
+        /// is the inherited part.
         var counts: [Key: (count: Double, error: Double)] = [:]
         var total = 0.0
         /// The number of samples offered while the total was above ``thinningThreshold``.
@@ -19,7 +20,7 @@ package final class HotKeys: Sendable {
     /// One in this many reads is sampled.
     static let sampling: UInt64 = 64
     package static let halfLifeSeconds = 30.0
-    /// Above this total count (about 100,000 reads per second), only one in ``thinning`` samples is kept, with a higher weight.
+    /// Above this total (about 100,000 reads per second), only one in ``thinning`` samples is kept, and it stands for all of them.
     private static let thinningThreshold = 4_000_000.0
     private static let thinning = 8
 

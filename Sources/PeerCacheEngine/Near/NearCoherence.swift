@@ -1,13 +1,14 @@
 /// Keeps near caches coherent across peers. As an owner, it tracks which peers have near-cache entries for its keys and sends them
 /// invalidations. As a reader, it applies the invalidations that it receives.
 ///
-/// An owner numbers its invalidations per reader, and includes the latest number in its responses. A reader that detects a gap, loses the
-/// connection or sees the owner replaced treats all entries from that owner as misses. `CacheOptions.nearFor` bounds the staleness in the
-/// remaining case, where an owner is partitioned and does not know it.
+/// An owner numbers the invalidations that it sends to each reader, and includes the latest number in its responses. A reader stops using
+/// all entries from an owner if it notices a gap in the numbers, loses the connection, or sees the owner replaced. If an owner is
+/// partitioned and does not know it, entries can be stale, but for no longer than `CacheOptions.nearFor`.
 package final class NearCoherence: Sendable {
-    /// The number of shards of the sharer directory. Sharding reduces lock contention between event loops.
+    /// The number of shards of the sharer directory, which records the readers of each key. Sharding reduces lock contention.
     private static let shardCount = 16
-    /// The longest expected transit time of a response. Owners track readers this much longer, because `nearFor` starts on arrival.
+    /// The longest expected transit time of a response. A reader's `nearFor` starts only when the response arrives, so the owner tracks the
+    /// reader for this much longer.
     private static let transitMilliseconds: UInt64 = 10_000
 
     /// The state that an owner keeps for each reading peer.
@@ -15,9 +16,8 @@ package final class NearCoherence: Sendable {
         let peer: PeerID
         /// The reader's bit in a set of sharers. With more than 64 readers, some share a bit and receive each other's invalidations.
         let bit: UInt64
-        /// The sequence number of the last invalidation.
         let number: Atomic<UInt64>
-        /// Whether an invalidation was lost, so that the reader must be sent a full invalidation.
+        /// Whether an invalidation was lost. If so, the reader must be told to drop all entries from this owner.
         let hasMissedInvalidation = Atomic(false)
 
         init(_ peer: PeerID, bit: UInt64, number: UInt64) {
@@ -51,9 +51,8 @@ package final class NearCoherence: Sendable {
     private let counters: StripedCounters<PeerCounter>
     private let shards: [Shard]
     private let readers = Lock(Readers())
-    /// Whether a repair has happened, so that the next tick must send all readers a full invalidation.
+    /// Whether a slot that this peer owns was repaired. If so, the next tick tells all readers to drop their entries from this peer.
     private let isRepaired = Atomic(false)
-    /// The sequence of invalidations received from each owner.
     private let receivedSequences = Lock<[PeerID: InvalidationSequence]>([:])
 
     init(near: NearStore, cluster: Cluster, bytesMax: Int) {
@@ -74,7 +73,7 @@ package final class NearCoherence: Sendable {
         }
         if let displaced {
             counters.add(.sharersDisplaced)
-            // The directory can no longer track the displaced key, so invalidate it regardless of its stamp.
+            // The directory dropped another key to make room. That key's readers would miss future writes, so invalidate it for them now.
             sendInvalidation(displaced.sharers, .key(hash: displaced.hash, below: Stamp(clock: clock.nextReading(above: 0), origin: .max)))
         }
         return receiver.number.load(ordering: .relaxed)
@@ -143,7 +142,7 @@ package final class NearCoherence: Sendable {
         switch invalidation.subject {
         case .everything: invalidateEntries(owner)
         case .key(let hash, let stamp):
-            // A stamp that is too far in the future would raise a watermark that rejects all new entries.
+            // Ignore a stamp that is too far in the future, because the near cache would then reject all new entries up to that time.
             if clock.accepts(stamp) { near.invalidate(hash: hash, upTo: stamp) } else { invalidateEntries(owner) }
         }
     }

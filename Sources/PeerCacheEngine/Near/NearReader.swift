@@ -17,8 +17,8 @@ package final class NearBox<Value: Sendable>: NearObject, @unchecked Sendable { 
     }
 }
 
-/// The fast path for near-cache hits of one cache. It uses unmanaged pointers, so that a hit touches no shared reference count. Its user
-/// must keep alive the `UntypedCache` that owns the referenced objects.
+/// The fast path for near-cache hits of one cache. It uses unmanaged pointers, so that a hit touches no shared reference count. Code that
+/// stores a `NearReader` must therefore also retain its `UntypedCache`, which owns the objects behind those pointers.
 ///
 /// `@unchecked Sendable` is safe because the referenced objects are thread-safe and live as long as that `UntypedCache`.
 @usableFromInline

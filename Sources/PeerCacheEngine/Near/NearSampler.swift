@@ -1,10 +1,9 @@
-/// Measures how often near-cache hits are stale. It records the stamps of a sample of hits, and asks each key's owner for its current stamp
-/// within about 100 ms. A hit was stale if the owner's stamp is newer than the entry's but not newer than the hit itself.
+/// Measures how often near-cache hits are stale. For a sample of hits, it asks the key's owner for the current stamp within about 100 ms. A
+/// hit was stale if that stamp shows a write made after the cached value but before the hit.
 ///
-/// A sample is ignored if the owner does not respond or has no entry. Clock skew can make a hit just before a write count as stale, and a
-/// second write before the owner is asked hides a stale hit.
+/// A sample is ignored if the owner does not respond or has no entry. The result is approximate. Clock skew can make a hit just before a
+/// write count as stale. A stale hit goes unnoticed if the key is written again before the owner is asked.
 final class NearSampler: Sendable {
-    /// The maximum number of pending samples. Further ones are dropped.
     private static let waitingMax = 64
 
     struct Sample: Sendable {
@@ -37,7 +36,7 @@ extension UntypedCache {
         cluster.tasks.start {
             for sample in samples {
                 guard let latestClock = await self.ownerClock(sample.key) else { continue }
-                // Count staleness first, so that a reader of the counters that sees the sample also sees whether it was stale.
+                // Increment `nearStale` first. Otherwise, a metrics snapshot in between would count a stale sample as fresh.
                 if latestClock > sample.clock, latestClock <= sample.hitClock { self.counters.add(.nearStale) }
                 self.counters.add(.nearSamples)
             }

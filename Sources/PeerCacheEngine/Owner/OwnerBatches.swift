@@ -80,7 +80,8 @@ extension KeyOwner {
     func serveWriteMany(_ request: CacheRequest, start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
         guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
-        // The caller journals all writes under the first stamp, so a replication round must not end in the middle of the batch.
+        // Track the batch as one write. The caller journals every key under the batch's first stamp, so if that stamp were reported as
+        // replicated in mid-batch, the caller would drop the later keys from its journal too early.
         let bufferIndex = cache.writes.replication.beginWrite()
         defer { cache.writes.replication.endWrite(bufferIndex) }
         var first = Stamp.zero, skipped: [UInt8] = []
@@ -113,7 +114,6 @@ private struct BatchItems: Sendable {
 
     var isEmpty: Bool { bytes.isEmpty }
 
-    /// Whether the items carry the tags of their values.
     private let withTags: Bool
 
     init(count: Int, withTags: Bool) {

@@ -80,7 +80,6 @@ package struct KeyOwner: KeyHolder {
         return cache.replicator.isServing(hash) ? .absent : .refused
     }
 
-    /// Returns the stored value of a key for a caller in this process.
     package func storedValue(_ key: HashedKey) -> FoundValue? {
         guard let found = cache.storedValue(key) else { return nil }
         cache.refreshIfDue(key, found)
@@ -93,8 +92,8 @@ package struct KeyOwner: KeyHolder {
         if cache.mayServeStale || cache.loads.canGrantLease(lease.stamp), isLocalReplicaUsable(key.hash), cache.isKnownAbsent(key) {
             return .absent
         }
-        // Check the store again, because an earlier load may have finished after the reader's miss but before it joined. If the key has
-        // moved to another owner, the waiters still get the result, but `fill` does not store it.
+        // Check the store again, because an earlier load may have finished since the reader missed. If the key has moved to another owner,
+        // carry on with the load. The waiters still get the result, but `fill` does not store it.
         if cache.replicator.isServing(key.hash), let found = cache.storedValue(key), found.stamp > lease.replaced {
             return .value(LoadedValue(found))
         }
@@ -107,8 +106,8 @@ package struct KeyOwner: KeyHolder {
             fill(content, to: key, lease, writesBehind: !(tierResult.isMiss && content.isRemoval))
         }
         if let result { return result }
-        // All callers that could load the key have left. Report it as absent only if this peer still serves its slot. Otherwise, another
-        // peer may have the key, or it may have been written since.
+        // There is no loader, and all callers that could load the key have left. Report the key as absent only if this peer still serves
+        // its slot, because otherwise the new owner may have a value. Check the store once more, in case the key was written meanwhile.
         guard cache.replicator.isServing(key.hash) else { return .notServing }
         return cache.storedValue(key).map { .value(LoadedValue($0)) } ?? .absent
     }
@@ -133,7 +132,8 @@ package struct KeyOwner: KeyHolder {
         let result: WriteResult = key.withView { key in
             content.withView { content in
                 if case .value(let value, _, _, _) = content {
-                    // Skip a value with an outdated source version. It is never replicated, so no eviction watermark is needed to block it.
+                    // Skip a value with an outdated source version. No replica will ever see it, so there is no need to raise the
+                    // watermark.
                     let version = cache.store.sourceVersion(value, cache.index)
                     guard version == 0 || cache.store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
                     else { return .superseded }
@@ -174,7 +174,7 @@ extension UntypedCache {
         await loads.wait { joinLoad(key, known: known, callerCanLoad: callerCanLoad, waiter: $0) }
     }
 
-    /// Starts or joins a load without suspending. `waiter` may get a cached result instead if the loader fails, is slow or is not needed.
+    /// Starts or joins a load without suspending. If the loader fails, is slow or is not needed, `waiter` may get a cached result instead.
     /// - Returns: The ID with which the wait can be abandoned.
     package func joinLoad(_ key: HashedKey, known: Stamp, callerCanLoad: Bool, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         var miss = missCheckingTags { self.miss(key, known: max(known, $0)) }
@@ -254,7 +254,7 @@ extension UntypedCache {
             case .abandoned: break
             }
         }
-        // The load timed out, lost all its waiters, or the peer is stopping. Do not load, and do not report the key as absent.
+        // The task is cancelled if the load timed out, all waiters left, or the peer is stopping. Fail instead of reporting a miss.
         if Task.isCancelled { return .failed(CancellationError()) }
         guard let loader else { return nil }
         return await storeLoadResult(key, stamp ?? lease, checksResult: mayServeStale, since: startedAt, fill: fill) {

@@ -17,7 +17,8 @@ extension KeyOwner {
     /// Like ``send(_:of:stamp:to:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
     func sendTracked(_ content: Content, of key: HashedKey, _ stored: Stored, _ bufferIndex: Int) {
         if content.large != nil {
-            // Wait for explicit acknowledgements, because ``ReplicationTracker``'s check could overtake the chunks of a large value.
+            // A large value is sent in chunks, and ``ReplicationTracker``'s check could arrive before the last one. So wait for the
+            // replicas to acknowledge this write instead.
             let isStarted = cluster.tasks.start {
                 let timeout = cluster.requestTimeout, others = stored.others
                 _ = await replicateAndWait(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
@@ -53,7 +54,8 @@ extension KeyOwner {
         let response = await cluster.call(
             replica, cache.message(.replicate(stamp), key: key.bytes, content: content), timeout: RequestTimeout(timeout))
         switch response {
-        // ``ReplicationTracker`` can verify a small write later. That fails for a chunked write, which its check could overtake.
+        // A small write may still arrive, and ``ReplicationTracker`` will check that. It cannot check a large write, because its request
+        // could overtake the value's chunks.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
             cache.writes.replication.sent(key.hash, to: replica)
         default:
@@ -66,8 +68,8 @@ extension KeyOwner {
         return false
     }
 
-    /// Returns whether the value has expired, so that replicas need not keep it. The check has a margin of 128 ms, because stores expire
-    /// values up to 64 ms early, and another 64 ms allows for clock skew between peers.
+    /// Returns whether the value has expired, so that replicas need not keep it. A value counts as expired 128 ms early: 64 ms because
+    /// stores can expire values that much too soon, and 64 ms for clock skew between peers.
     private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
         return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick().later(by: 1)) == nil

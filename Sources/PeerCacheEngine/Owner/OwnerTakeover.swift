@@ -1,8 +1,8 @@
-/// Answers reads of slots that this peer is still taking over (`Protocol.md, "Takeover"`).
+/// Forwards reads of slots that this peer is still taking over to the peer that has the data (`Protocol.md, "Takeover"`).
 ///
-/// If every read waited for its slot, a busy cache would demand all slots within seconds, and reads would wait for most of the transfer.
+/// Waiting for the slot would be too slow. A busy cache reads from all slots within seconds, so reads would wait for most of the transfer.
 extension KeyOwner {
-    /// The limit on concurrent forwarded reads bounds the memory of their responses, and leaves room in the request table for the transfer.
+    /// Limits concurrent forwarded reads, so that their responses use bounded memory and the transfer's own requests are not crowded out.
     static let maxForwardedReads = 256
     private static let forwardedReadTimeout = RequestTimeout(.milliseconds(250))
 

@@ -53,7 +53,8 @@ extension KeyOwner {
             }
             var versioned = await readThroughForUpdate(key, above: latestStamp) ?? VersionedValue(found: nil, latestKnownStamp: latestStamp)
             versioned.updateLock = updateLock
-            // Check that this peer still serves the slot. A released slot yields a false miss, and the update would then reset the value.
+            // Check again that this peer serves the slot. If it has just released the slot, the miss is false and the update would start
+            // over from an empty value.
             if cache.replicator.isServing(key.hash) { return versioned }
         }
         cache.updateQueue.release(key.bytes, updateLock)
@@ -71,7 +72,8 @@ extension KeyOwner {
         return .value(bytes, ttl: ttl, isFill: isFill, tags: tags)
     }
 
-    /// Reads the backing store for an update, which never loads. A write in between is noticed because it changes the key's stamp.
+    /// Reads a key from the backing store for an update, without running the loader. The update still detects a concurrent write, because
+    /// that write changes the key's stamp.
     private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> VersionedValue? {
         guard cache.backingStore != nil else { return nil }
         let lease = LoadToken(stamp: cluster.makeStamp(above: latestStamp), placement: cluster.routing.digest)

@@ -40,8 +40,9 @@ extension KeyOwner {
     /// The parameters of a write at the owner.
     package struct Write {
         package var content: Content
-        /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. Later writes are refused. Otherwise, an
-        /// owner that resumes after a pause would apply old requests and overwrite writes that its successor has acknowledged.
+        /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. The owner refuses the write after this
+        /// time. Otherwise, an owner that resumes after a pause would apply old requests and overwrite writes that its successor has
+        /// acknowledged.
         package var deadlineMilliseconds: UInt64?
         /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
         var start = Stamp.zero
@@ -67,7 +68,6 @@ extension KeyOwner {
         package var stamp = Stamp.zero
         var others: [PeerID] = []
 
-        /// The status to send to the caller.
         package var status: ResponseStatus {
             switch step {
             case .replicate: .ok
@@ -84,7 +84,8 @@ extension KeyOwner {
     /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged it, or if the lease lapsed meanwhile.
     package func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = cache.replicator.lease.generation
-        // Do not track the write while it waits for a key lock or the tier, because that would stall the progress of all other writes.
+        // Start tracking the write only once it can be stored, and stop before waiting for the tier. While a write is tracked, no later
+        // write can be reported as replicated.
         var bufferIndex: Int?
         defer { if let bufferIndex { cache.writes.replication.endWrite(bufferIndex) } }
         let stored = await cache.updateQueue.write(
@@ -101,7 +102,8 @@ extension KeyOwner {
             let isConfirmed = await replicateAndWait(
                 write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
             guard isConfirmed || !isRequired else { throw unacknowledgedError }
-            // Keep tracking the write, because this peer and the replicas that acknowledged it may be partitioned without knowing it yet.
+            // Some replicas have not confirmed the write, so keep tracking it. This peer and the replicas that did confirm it could be on
+            // the minority side of a partition without knowing it yet.
             if !isConfirmed || count < stored.others.count {
                 if let bufferIndex { cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others) }
                 if write.deadlineMilliseconds == nil { cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me) }
@@ -121,7 +123,7 @@ extension KeyOwner {
     /// Performs a write without waiting for the replicas, so it can run on an event loop. ``ReplicationTracker`` verifies that it arrives.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         if cache.options.copies == 1 { return store(write, to: key) }
-        // Tracking must begin before the stamp is minted.
+        // Begin tracking before the stamp is created. Otherwise, the tracker could report that stamp as replicated too early.
         let bufferIndex = cache.writes.replication.beginWrite(), stored = store(write, to: key)
         if case .replicate = stored.step, !stored.others.isEmpty {
             sendTracked(write.content, of: key, stored, bufferIndex)
@@ -134,7 +136,8 @@ extension KeyOwner {
     /// Stamps a write and applies it to the local store. The result tells the caller how to proceed.
     package func store(_ write: Write, to key: HashedKey) -> Stored {
         defer { if let versioned = write.versionedValue { cache.updateQueue.release(key.bytes, versioned.updateLock) } }
-        // A locked key needs no compare-and-set, which would fail whenever an eviction raises the watermark.
+        // If the caller's transaction has locked the key, no other write can have changed it. So skip the stamp comparison, which would
+        // fail whenever an eviction raises the watermark.
         let lockToken = write.versionedValue?.updateLock, isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
         let expected = isLocked ? nil : write.versionedValue?.latestKnownStamp
         var isBlocked = false
@@ -146,8 +149,8 @@ extension KeyOwner {
         let (result, stamp) = key.withView { view in
             write.content.withView { content in
                 cache.write(content, to: view) {
-                    // This runs under the store's lock, so either it sees a transaction's lock, or the transaction reads this write.
-                    // The write's own lock is checked again, because it may have expired meanwhile.
+                    // This closure runs under the store's lock. So if a transaction is locking the key right now, either we see its lock
+                    // here, or it reads our write. If this write holds the key lock itself, check that the lock has not expired.
                     let queue = cache.updateQueue
                     let isLockedOut =
                         isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, updateLock: lockToken)

@@ -31,7 +31,7 @@ package final class PlacementGate: Sendable {
 
     init(clock: ClusterClock, caches: CacheRegistry) { (self.clock, self.caches) = (clock, caches) }
 
-    /// Check this after taking a lock. Then either the caller sees the closed gate, or ``whileClosed(_:)`` sees the lock.
+    /// Check this after locking a key. If the gate closes concurrently, either the caller sees that, or ``whileClosed(_:)`` sees the lock.
     package var isClosed: Bool { state.withLock { $0.isClosed } }
 
     /// Whether the placement is changing, or has changed since `stamp`.

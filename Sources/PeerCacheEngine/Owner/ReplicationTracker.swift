@@ -1,7 +1,6 @@
 /// Tracks how far this owner's writes have been replicated. Callers poll it to trim their journals (`Protocol.md, "The caller's journal"`).
 package final class ReplicationTracker: Sendable {
     private let progress = Lock(ReplicationProgress())
-    /// Whether a round of checks is in progress.
     private let isChecking = Atomic(false)
     private let cluster: Cluster
     private let replicator: Replicator
@@ -11,7 +10,7 @@ package final class ReplicationTracker: Sendable {
     /// The clock reading up to which all of this peer's writes have been replicated.
     var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }
 
-    /// Starts tracking a write that its caller may journal. Call this before minting the stamp, and pass the result to `endWrite`.
+    /// Starts tracking a write that its caller may journal. Call this before creating the write's stamp, and pass the result to `endWrite`.
     package func beginWrite() -> Int { progress.withLock { $0.beginWrite() } }
 
     /// Records the replicas that a write is about to be sent to.
@@ -42,7 +41,8 @@ package final class ReplicationTracker: Sendable {
 
     /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
     package func tick() {
-        // Set the flag before reading the round. Otherwise, this call could check a round that just ended and wrongly complete the next.
+        // Set the flag before reading the round. Otherwise, we could read a round just as another check finishes it, and our result would
+        // then be credited to the next round.
         guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let sentInRound = progress.withLock { progress in
             // The clock is read under the lock, so every write that begins later gets a higher stamp.
@@ -63,7 +63,8 @@ package final class ReplicationTracker: Sendable {
         if isStarted == nil { isChecking.store(false, ordering: .releasing) }
     }
 
-    /// Returns another peer's replication progress, or `nil` without a response. A response proves that it applied all earlier messages.
+    /// Asks another peer how far its writes have been replicated, and returns `nil` if it does not respond. A response also proves that the
+    /// peer has applied all messages that were sent to it earlier.
     func replicatedThrough(at other: PeerID) async -> UInt64? {
         guard case .clock(let clock) = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout) else { return nil }
         return clock

@@ -49,7 +49,8 @@ extension FoundValue {
     }
 }
 
-/// Shares one load per key among all waiters by driving the pure ``LoadCoalescer``. It also handles timeouts and load leases.
+/// Runs one load per key, and gives its result to all callers that are waiting for the key. ``LoadCoalescer`` makes the decisions, and this
+/// class runs the tasks, timeouts and load leases.
 package final class SingleFlight: Sendable {
     package typealias Waiter = @Sendable (LoadResult) -> Void
 
@@ -60,9 +61,7 @@ package final class SingleFlight: Sendable {
         package let lease: Stamp
         /// A load that began at or before this stamp may return an outdated value, so it is not shared.
         package let latestKnownStamp: Stamp
-        /// Whether the load continues after all of its waiters have left.
         var continuesWithoutWaiters = false
-        /// Whether the waiter can load the key itself.
         var canLoad = false
         /// Finds or loads the value, and stores it. For a primary-backup cache, this calls `KeyOwner.findOrLoad`.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
@@ -87,7 +86,8 @@ package final class SingleFlight: Sendable {
         var waiting: [WaiterID: Waiting] = [:]
         var grants: [Stamp: GrantedLease] = [:]
         var tasks: [Stamp: UInt64] = [:]
-        /// The last waiter ID. It starts from the clock so that IDs are not reused, because a lease can outlive its cache's registration.
+        /// The last waiter ID, which also serves as a lease number. It starts from the clock, so that a cache that is registered again does
+        /// not reuse the number of a lease that is still held.
         var lastWaiterID = WaiterID(ClusterClock.monotonicNanoseconds)
         var isStopped = false
 
@@ -116,7 +116,6 @@ package final class SingleFlight: Sendable {
         state = Lock(State(coalescer: LoadCoalescer(timeout: self.timeout, loadsMax: loadsMax)))
     }
 
-    /// Keeps keys out of error messages from now on.
     func hideKeys() { keysAreSecret.store(true, ordering: .relaxed) }
 
     // MARK: Waiters
@@ -162,7 +161,6 @@ package final class SingleFlight: Sendable {
         return state.withLock { $0.coalescer.progress(of: key, latestKnownStamp: latestStamp, now: now) }
     }
 
-    /// An asynchronous version of ``join(_:waiter:)``.
     package func load(_ miss: Miss) async -> LoadResult { await wait { join(miss, waiter: $0) } }
 
     /// Suspends until the waiter passed to `join` is called. If the task is cancelled, the load continues for the other waiters.
@@ -226,7 +224,7 @@ package final class SingleFlight: Sendable {
     /// Returns whether one of the load's waiters can load the key itself.
     func canGrantLease(_ lease: Stamp) -> Bool { state.withLock { $0.coalescer.canGrant(lease) } }
 
-    /// Offers a load's lease, one at a time, to the waiters that can load the key.
+    /// Offers a load's lease to the waiters that can load the key, one waiter at a time.
     /// - Parameters:
     ///   - old: The value that the load will replace.
     ///   - hasLoader: Whether the cache's loader takes over if no waiter loads the key.
@@ -282,7 +280,6 @@ package final class SingleFlight: Sendable {
         notify(waiting, .failed(Self.stopped))
     }
 
-    /// Whether the peer has stopped running loaders.
     var isShuttingDown: Bool { tasks.isStopped }
 
     package var count: Int { state.withLock { $0.coalescer.count } }

@@ -1,8 +1,8 @@
 /// Queues the callers that compete for a key at its owner, in FIFO order. A caller holds one of two kinds of lock:
 ///
-/// * An *update lock* makes updates fair. Without it, the caller nearest to the owner would win every conflict, because callers compute
-///   the updates. A caller that loses a conflict requests this lock, and other updates then wait. Plain reads and writes ignore it.
-/// * A ``KeyLock`` belongs to a transaction. It also blocks plain writes and, unless it is read-only, reads.
+/// * An *update lock* makes updates fair. Each caller computes its update itself, so the caller nearest to the owner would otherwise win
+///   every conflict. A caller that loses a conflict requests this lock, and other updates then wait. Plain reads and writes ignore it.
+/// * A ``KeyLock`` belongs to a transaction. It blocks updates and plain writes. It also blocks reads, unless the lock is read-only.
 ///
 /// While nothing is queued, each check costs one atomic load.
 package final class UpdateQueue: Sendable {
@@ -38,7 +38,7 @@ package final class UpdateQueue: Sendable {
     private let state = Lock(State())
     private let queueCount = Atomic(0)
     private let lockCount = Atomic(0)
-    /// An unused update lock expires after this many nanoseconds, at the next ``tick()``, because its caller may be gone.
+    /// How long an update lock may stay unused, in nanoseconds. After that, ``tick()`` releases it, because its caller may be gone.
     private static let updateLockTimeout: Int64 = 100_000_000
 
     /// Whether no key has a lock of either kind.
@@ -46,7 +46,7 @@ package final class UpdateQueue: Sendable {
 
     package var hasLocks: Bool { lockCount.load(ordering: .relaxed) > 0 }
 
-    /// Like ``hasLocks``, but ordered with the granting of locks on other threads.
+    /// Like ``hasLocks``, but takes the state's lock, so it cannot miss a key lock that another thread has just granted.
     var hasLocksExactly: Bool { state.withLock { $0.lockCount > 0 } }
 
     /// The locked keys, each with the token of its transaction.
@@ -54,7 +54,6 @@ package final class UpdateQueue: Sendable {
         state.withLock { $0.queues.compactMap { key, queue in queue.holder.lock.map { (key: key, token: $0.token) } } }
     }
 
-    /// Returns whether the key has no lock of either kind.
     package func isFree(_ key: [UInt8]) -> Bool { isIdle || state.withLock { $0.queues[key] == nil } }
 
     // MARK: Update locks
@@ -108,7 +107,7 @@ package final class UpdateQueue: Sendable {
         }
     }
 
-    /// Refuses further locks to the registered requests of a transaction.
+    /// Makes a transaction's registered requests fail when they try to lock further keys.
     package func abortRequests(of token: UInt64) { state.withLock { $0.requests[token]?.isAborted = true } }
 
     private func lock(of key: [UInt8]) -> KeyLock? { hasLocks ? state.withLock { $0.queues[key]?.holder.lock } : nil }
@@ -185,7 +184,6 @@ package final class UpdateQueue: Sendable {
         }
     }
 
-    /// Changes the state and publishes its counts.
     private func update<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
         state.withLock { state in
             let result = body(&state)

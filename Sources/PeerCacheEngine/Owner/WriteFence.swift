@@ -1,10 +1,12 @@
 /// Keeps an unanswered attempt of a write from taking effect after its retry (`Protocol.md, "Request handling on the owner"`).
 ///
-/// An attempt can be stuck on an old connection while the caller retries on a new connection and then removes the key. So every write
-/// carries a *fence*: the start time of its caller's last unanswered attempt. The owner refuses writes that began at or before the fence.
-/// All callers can share one fence, because a caller that is still waiting for a refused write simply retries.
+/// Suppose an attempt is stuck on an old connection. The caller retries on a new connection and later removes the key. If the stuck attempt
+/// arrived now, it would bring the value back. So every write carries a *fence*, the start time of its caller's last unanswered attempt,
+/// and the owner refuses attempts that began at or before the highest fence it has seen. One fence for all callers is enough, because a
+/// caller whose current attempt is refused simply retries.
 final class WriteFence: Sendable {
-    /// This and `fence` are clock readings. The store's lock orders a write that raises the fence before later checks of the same key.
+    /// Both values are clock readings. Relaxed ordering is enough, because a write raises the fence before it takes the store's lock, and
+    /// later writes of that key check the fence under the same lock.
     private let lastUnanswered = Atomic<UInt64>(0)
     private let fence = Atomic<UInt64>(0)
 
@@ -16,9 +18,8 @@ final class WriteFence: Sendable {
 
     // MARK: At the caller
 
-    /// Sends one attempt of a write. If there is no response, the attempt is recorded so that its retry can fence it.
-    ///
-    /// - Parameter send: Receives the times that the request has to carry.
+    /// Sends one attempt of a write. If there is no response, its start time becomes the fence that later attempts carry.
+    /// - Parameter send: Sends the request, which must carry the given start time and fence.
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
         let startStamp = clock.nextReading(above: 0)
         let response = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
@@ -38,7 +39,6 @@ final class WriteFence: Sendable {
     }
 
     /// Whether a write must be refused. Call this under the store's lock.
-    ///
     /// - Parameter start: When the attempt began, or zero if the write is never repeated.
     func rejects(start: Stamp) -> Bool { start.clock != 0 && start.clock <= fence.load(ordering: .relaxed) }
 }

@@ -41,7 +41,8 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
     package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
 
-    /// Whether this peer is in a minority and `other` is unresponsive. Writes to `other` then fail without being sent, so have no effect.
+    /// Whether this peer is in a minority and `other` is unresponsive. Writes to `other` then fail without being sent, so the caller knows
+    /// that they had no effect.
     func isCutOff(from other: PeerID) -> Bool {
         guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
         return ClusterClock.monotonicNanoseconds - connection.lastReceivedNanoseconds > duration.nanosecondsSaturating / 2
@@ -131,7 +132,8 @@ package final class LeaseKeeper: Sendable {
         let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
         for voter in voters {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
-            // Bypass the request limit, which reads of a stalled data source can exhaust. The deadline bounds the pending renewals.
+            // Bypass the request limit, because reads that wait for a stalled data source can use it up. Renewals cannot pile up, because
+            // each has a deadline.
             connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in
                 // A peer running commit a5176cb does not know this request, but its answer still shows that it is reachable.
                 if response.status == .ok || response.status == .unsupported {

@@ -2,10 +2,9 @@
 package final class PlacementUpdater: Sendable {
     /// The most replicas that an entry can have, including the owner's.
     package static let copiesMax = 7
-    /// The number of copies to assume while this peer has no primary-backup cache. It holds slots anyway, for other peers' caches.
+    /// The number of copies to assume while this peer has no primary-backup cache. Such a peer still holds slots, for other peers' caches.
     package static let defaultCopies = 2
 
-    /// Serializes updates.
     private let lock = Lock(())
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -115,8 +114,8 @@ package final class PlacementUpdater: Sendable {
                 update(view: view)
                 continue
             }
-            // A large placement is expensive to build, and a rolling deploy changes the list constantly. Pause to use at most a tenth of a
-            // core, but for no more than 100 ms, because requests for moved keys wait until the peers agree.
+            // Building a large placement is expensive, and a rolling deploy changes the member list constantly. So pause after each build,
+            // to use at most a tenth of a core. The pause is capped at 100 ms, because requests for moved keys wait until the peers agree.
             var elapsed: Int64 = 0
             await writes.gate.whileClosed {
                 let startedAt = ClusterClock.monotonicNanoseconds
@@ -126,8 +125,8 @@ package final class PlacementUpdater: Sendable {
         }
     }
 
-    /// Lets operations proceed once discovery has finished and all discovered peers are placed. For an observer, this runs until it is
-    /// cancelled, and lets operations proceed whenever a peer that holds slots is known.
+    /// Tells waiting operations when this peer has joined, which is once discovery has finished and the placement includes all peers found.
+    /// An observer counts as joined whenever it knows a peer that holds slots, so for an observer this runs until it is cancelled.
     package func followDiscovery(_ transport: PeerTransport) async {
         guard cluster.isObserver else {
             let hasJoined = await cluster.changes.wait {

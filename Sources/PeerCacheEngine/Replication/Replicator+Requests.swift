@@ -1,8 +1,8 @@
 /// Sends the requests of the ``ReplicaMachine`` to other peers, and applies their responses.
 extension Replicator {
     package static let requestTimeout = RequestTimeout(.seconds(2))
-    /// The timeout for slot reports, transfer batches and seals. It is long because takeovers and voters depend on these requests, and with
-    /// a short timeout an overloaded member would spend all its time on requests that have already timed out.
+    /// The timeout for slot reports, transfer batches and seals. Takeovers and voters cannot proceed without these requests, so the timeout
+    /// is long. With a short one, an overloaded member would spend all its time on requests that have already timed out.
     package static let transferTimeout = RequestTimeout(.seconds(10))
     /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
     private static let fetchesMax = 5
@@ -53,7 +53,8 @@ extension Replicator {
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         var modes: [Slot: BatchMode] = [:]
         let applied = state.withLock { state -> TransferBatchResult? in
-            // The routing table determines which caches this peer replicates, and it is published slightly after the machine's update.
+            // Check that the routing table has caught up with the machine, which gets each placement slightly earlier. The table determines
+            // which caches this peer replicates.
             guard cluster.routing.digest == placement else { return nil }
             modes = state.machine.batchModes(of: call)
             return batch.withUnsafeReadableBytes { slotExchange.apply($0, request: pull, modes: modes) }
@@ -94,7 +95,8 @@ extension Replicator {
             cache.applyReplicated(found, as: hashedKey, ttl: ttl)
             return found.bytes.readableBytes
         }
-        // Reject late writes up to this stamp. If the peer did not respond, stop just below it, so that the value can still arrive.
+        // The value was not fetched, so raise the watermark to reject older writes that arrive late. If the peer did not respond, stay just
+        // below the value's stamp, so that the value itself can still be stored later.
         let watermark = if case .unknown = fetched { stamp.predecessor } else { stamp }
         store.raiseWatermark(for: cache.id(hash), to: watermark)
         key.bytes.withUnsafeBytes { bytes in
@@ -106,9 +108,8 @@ extension Replicator {
     }
 
     /// Runs an anti-entropy comparison. `body` must skip the slots for which `isComparable` returns `false`.
-    ///
-    /// - Returns: `nil` if `body` skipped a slot on which this peer votes for a strict cache. The comparison must then be repeated, because
-    ///   the transfer that makes the slot comparable again repairs only primary-backup caches.
+    /// - Returns: `nil` if `body` skipped a slot on which this peer votes for a strict cache. The comparison must then be repeated. A
+    ///   skipped slot is normally repaired by a transfer, but transfers cover only primary-backup caches.
     func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
         let votes = caches.all.compactMap(\.votes), digest = cluster.routing.digest
         var hasSkippedVote = false

@@ -9,7 +9,8 @@ extension Replicator {
         do throws(WireError) {
             switch message.request {
             case .slotReport(let placement):
-                // Report only under the same placement, which guarantees that this peer accepts no more writes for the slots it has lost.
+                // Report only if both peers have the same placement. The requester can then be sure that this peer has stopped accepting
+                // writes for the slots that it no longer owns.
                 let (slots, isMissed) = try PayloadDecoder.reportRequest(message.body), deadline = message.deadline
                 respondInTask { [self] in
                     guard cluster.routing.digest == placement else { return nil }
@@ -24,7 +25,8 @@ extension Replicator {
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PayloadDecoder.pull(message.body)
                 guard isTakeover else { return send(pull, reply, withExpired: withExpired) }
-                // Send only slots that ``ReplicaMachine`` holds. A slot held only for strict caches would make the others look empty.
+                // Send only slots that ``ReplicaMachine`` holds. If this peer stores a slot only for strict caches, the requester would
+                // wrongly conclude that the primary-backup caches are empty there.
                 callers.offload(reply.connection) { [self] in
                     func sendable() -> PullRequest? {
                         state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }

@@ -1,5 +1,5 @@
-/// Drives the ``ReplicaMachine``, which decides which slots of primary-backup caches this peer holds. It passes the machine placements
-/// and answers, and carries out its effects.
+/// Drives the ``ReplicaMachine``, which decides which slots of primary-backup caches this peer holds. The replicator feeds new placements
+/// and other peers' responses into the machine, and carries out the effects that the machine returns.
 package final class Replicator: Sendable {
     package struct State: Sendable {
         package var machine: ReplicaMachine
@@ -9,7 +9,7 @@ package final class Replicator: Sendable {
 
     /// Inputs from event loops, which must not wait for the machine's lock.
     private struct Inbox {
-        /// Replicas, and the slots of the writes that could not be sent to them. The order does not matter.
+        /// For each replica, the slots in which a write could not be sent to it. The order does not matter.
         var misses: [PeerID: SlotSet] = [:]
         var demanded = SlotSet()
         /// Calls that could not be started because too many tasks were running.
@@ -21,7 +21,6 @@ package final class Replicator: Sendable {
     /// The number of reads that were forwarded to another member during a takeover and are waiting for its response.
     let forwardedReads = Atomic(0)
     private let inbox = Lock(Inbox())
-    /// The ``SlotAvailability`` of each slot.
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
     /// A flag for each slot that is 1 if the ``ReplicaMachine`` has a copy of it. The store may hold other slots for strict caches.
     private let replicaFlags = SlotBytes(0)
@@ -48,7 +47,8 @@ package final class Replicator: Sendable {
     /// Whether this peer has a copy of the slot for its primary-backup caches. Takes no lock.
     func hasReplica(_ slot: Slot) -> Bool { replicaFlags[slot] != 0 }
 
-    /// The numbers of slots that have to be transferred, that are kept for a new owner, and in which a replica has missed a write.
+    /// Slot counts: `unsettled` slots await a transfer, `owed` slots are kept for a new owner, and `dirty` slots have a write that a
+    /// replica missed.
     package var counts: (unsettled: Int, owed: Int, dirty: Int) {
         state.withLock { state in
             markMisses(&state)
@@ -69,7 +69,6 @@ package final class Replicator: Sendable {
 
     // MARK: Inputs from event loops
 
-    /// Records that a write could not be sent to a replica.
     func missed(_ hash: UInt64, by replica: PeerID) { inbox.withLock { $0.misses[replica, default: SlotSet()].insert(Slot(hash: hash)) } }
 
     func missed(_ slots: SlotSet, by replica: PeerID) { inbox.withLock { $0.misses[replica, default: SlotSet()].formUnion(slots) } }
@@ -110,10 +109,9 @@ package final class Replicator: Sendable {
     }
 
     /// Produces the response to another peer's request for a slot report.
-    ///
     /// - Parameter deadline: The monotonic time in nanoseconds at which the requester gives up.
-    /// - Returns: `nil` if the placements differ or the deadline has passed. On a busy machine, answering expired requests would leave no
-    ///   time for the current ones.
+    /// - Returns: `nil` if the placements differ or the deadline has passed. If a busy peer answered expired requests, it would have no
+    ///   time left for current ones.
     package func respond(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> ReportResponse? {
         var calls: [ReplicaMachine.Effect] = []
         defer { send(calls) }
@@ -214,7 +212,7 @@ package final class Replicator: Sendable {
     /// Like ``isServing(_:)``, with the shorter lease that applies to writes.
     func acceptsWrites(_ hash: UInt64) -> Bool { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing }
 
-    /// Like ``isServing(_:)``, for a request that will be retried. If this peer is still taking the slot over, it fetches that slot next.
+    /// Like ``isServing(_:)``, but if this peer is still taking over the slot, also fetches that slot next, ready for a retry.
     package func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
         let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
         if admission == .takingOver { prioritize(Slot(hash: hash)) }

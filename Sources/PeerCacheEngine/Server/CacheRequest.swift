@@ -47,7 +47,7 @@ package struct CacheRequest {
         return true
     }
 
-    /// Responds with a miss and the key's latest known stamp, or rejects the request if this peer has released the slot and its stamps.
+    /// Responds with a miss and the key's latest known stamp. Rejects the request if this peer has released the slot and lost that stamp.
     package func respondWithMiss() {
         reply.send(cache.keyHolder.hasSlot(hash) ? .absent(known: cache.latestKnownStamp(view)) : .rejected(.notHolder))
     }

@@ -31,7 +31,8 @@ package final class RemoteCallers: Sendable {
         var offloadedCount = 0
         var waiterCount = 0
         var leases: [LeaseID: Lease] = [:]
-        /// The awaited loads, by request ID and then by ticket (one for each wait). Cancelling a request releases all of its tickets.
+        /// The loads that the caller is waiting for, by request ID and then by ticket. A request gets one ticket for each wait, and
+        /// cancelling the request releases all of its tickets.
         var loads: [UInt64: [UInt64: Load]] = [:]
         var lastTicket: UInt64 = 0
 
@@ -49,7 +50,7 @@ package final class RemoteCallers: Sendable {
             if loads[request]?.isEmpty == true { loads[request] = nil }
         }
     }
-    /// The table is keyed by connection identity, because connection IDs start over when the peer takes a new ID.
+    /// The work of each connection. The key is the object's identity, because connection IDs are reused after a change of peer ID.
     private let callers = Lock<[ObjectIdentifier: Caller]>([:])
     /// The name hashes of the unknown or incompatible caches for which a warning has been logged.
     private let warnedCaches = Lock<Set<UInt64>>([])
@@ -107,10 +108,7 @@ package final class RemoteCallers: Sendable {
 
     // MARK: Loads
 
-    /// Joins a load on behalf of a remote caller.
-    /// - Parameters:
-    ///   - known: The latest stamp that the caller knows for the key.
-    ///   - callerCanLoad: Whether the caller can load the key itself.
+    /// Joins a load on behalf of a remote caller. `known` is the latest stamp that the caller knows for the key.
     package func joinLoad(
         _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, callerCanLoad: Bool = false,
         _ completion: @escaping SingleFlight.Waiter

@@ -27,7 +27,7 @@ struct RemovalServer: Sendable {
         let latest = Stamp(clock: removals.records.map(\.clock).max() ?? 0, origin: 0)
         guard cluster.clock.accepts(latest) else { return reply.reject(.clockSkew) }
         let cache = caches[message.cache]
-        // A forwarded request is applied at once, because it must take effect before the messages that follow it.
+        // A request without recipients was forwarded. Apply it right here, because it must take effect before the messages that follow it.
         guard !removals.recipients.isEmpty else {
             if let cache { applyForwarded(removals.records, to: cache) }
             return reply.send(.ok)
@@ -50,7 +50,8 @@ struct RemovalServer: Sendable {
         if let cache = caches[message.cache] {
             let records = tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
             cache.removeLocally(records)
-            // A legacy request does not list its recipients. If it has no placement, it has already been forwarded.
+            // A legacy request does not list its recipients, so forward it to all non-legacy peers. Skip that if it has no placement, which
+            // means that it was itself forwarded.
             if scope.placement != 0 { tagForwarder.forward(records, of: cache) { !$0.record.hasLegacyTags } }
             relay(tags: tags, in: cache, upTo: stamp, scope, reply)
         } else {
