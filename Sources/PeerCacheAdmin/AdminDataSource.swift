@@ -12,7 +12,6 @@ package protocol AdminDataSource: Sendable {
 
     /// Returns the metrics in the Prometheus text format.
     func metrics() -> (contentType: String, body: ByteBuffer)
-    /// Collects the status of all members.
     func clusterStatus() async -> ClusterStatus
     /// Returns whether the keys of a cache must not appear on a page.
     func keysAreSecret(in cache: String) -> Bool

@@ -13,7 +13,7 @@ package struct PeerID: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// The all-zero ID, which means "no peer" on the wire. It is never generated for a real peer.
     @inlinable package static var none: PeerID { PeerID(high: 0, low: 0) }
 
-    /// The low 32 bits of the ID, which are part of every stamp that this peer mints. No two members have the same origin tag.
+    /// The low 32 bits of the ID, which are part of every stamp that this peer creates. No two members have the same origin tag.
     @inlinable package var originTag: UInt32 { UInt32(truncatingIfNeeded: low) }
 
     @inlinable package static func < (left: PeerID, right: PeerID) -> Bool {

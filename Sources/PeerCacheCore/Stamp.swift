@@ -1,15 +1,15 @@
 // PeerCacheCore defines the basic types that the other modules share: the identities and addresses of peers, slots and key hashes, stamps,
-// and the clocks that stamps are minted from. It also has a few collections and a lock. It performs no I/O and reads no clock, so the same
-// code runs in a real peer and in the simulator.
+// and the clocks behind stamps. It also has a few collections and a lock. It performs no I/O and reads no clock, so the same code runs in a
+// real peer and in the simulator.
 
-/// The version of an entry, which orders all writes to a key. It is a hybrid logical clock reading plus the minting peer's origin tag.
+/// The version of an entry, which orders all writes to a key. It is a hybrid logical clock reading plus part of the writing peer's ID.
 ///
 /// Stamps compare as one 96-bit number. Two different writes never share a stamp.
 @usableFromInline
 package struct Stamp: Hashable, Comparable, Sendable {
     /// The upper 48 bits are the milliseconds since 1970, and the lower 16 are a counter.
     @usableFromInline package var clock: UInt64
-    /// The low 32 bits of the minting peer's ID.
+    /// The low 32 bits of the ID of the peer that created the stamp.
     @usableFromInline package var origin: UInt32
 
     @inlinable package init(clock: UInt64, origin: UInt32) {
@@ -17,7 +17,7 @@ package struct Stamp: Hashable, Comparable, Sendable {
         self.origin = origin
     }
 
-    /// A stamp that is lower than every minted stamp.
+    /// A stamp that is lower than the stamp of any write.
     @inlinable package static var zero: Stamp { Stamp(clock: 0, origin: 0) }
 
     /// The lowest stamp above this one.
@@ -30,7 +30,7 @@ package struct Stamp: Hashable, Comparable, Sendable {
         origin > 0 ? Stamp(clock: clock, origin: origin - 1) : clock > 0 ? Stamp(clock: clock - 1, origin: .max) : self
     }
 
-    /// The time at which the stamp was minted, in milliseconds since 1970.
+    /// The time at which the stamp was created, in milliseconds since 1970.
     @inlinable package var milliseconds: UInt64 { HybridLogicalClock.milliseconds(of: clock) }
 
     @inlinable package static func < (left: Stamp, right: Stamp) -> Bool {

@@ -9,7 +9,7 @@ package enum CodingStack {
     /// The stack that is reserved for each level. This includes a margin for the caller's frames and for large `Codable` types.
     private static let bytesPerLevel = 8 * 1024
     private static let largeStackBytes = 8 * 1024 * 1024
-    /// The size that is assumed if the system does not report one.
+    /// The stack size to assume if the system does not report one.
     private static let smallestStackBytes = 128 * 1024
 
     /// The number of levels that fit on the current thread's stack, or nil if every permitted value fits.

@@ -58,7 +58,6 @@ final class MessagePackBuffer {
         withUnsafeBytes(of: value.bigEndian) { bytes.append(contentsOf: $0) }
     }
 
-    /// Returns the header that precedes the elements of an array or the entries of a map.
     static func header(isMap: Bool, count: Int) -> [UInt8] {
         let count = UInt32(clamping: count)
         if count < 16 { return [(isMap ? 0x80 : 0x90) | UInt8(count)] }
@@ -67,8 +66,8 @@ final class MessagePackBuffer {
     }
 }
 
-/// The integer types that `Codable` containers have a method for, except the 128-bit types, which MessagePack cannot represent. One method
-/// that is generic over this protocol satisfies all ten of a container's requirements.
+/// The ten integer types that `Codable` containers require a method for. With this protocol, one generic method satisfies all ten
+/// requirements. The 128-bit types are left out, because MessagePack cannot represent them.
 protocol MessagePackInteger: FixedWidthInteger, Codable {}
 
 extension Int: MessagePackInteger {}

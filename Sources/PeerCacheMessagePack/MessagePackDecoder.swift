@@ -135,7 +135,7 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
 
 /// An index of a map's keys and the offsets of their values.
 private struct MessagePackEntries {
-    /// The number of keys from which lookups use a hash table instead of a linear search, because the sender controls the map's size.
+    /// Maps with at least this many keys use a hash table. Otherwise a sender could make decoding slow by sending a huge map.
     private static let hashingThreshold = 24
 
     private(set) var all: [(name: Range<Int>, value: Int)] = []
@@ -191,7 +191,6 @@ private struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
 private struct MessagePackElements: UnkeyedDecodingContainer {
     let decoder: MessagePackDecoder
     let count: Int?
-    /// The offset of the next element.
     var offset: Int
     var currentIndex = 0
     var codingPath: [any CodingKey] { decoder.codingPath }

@@ -124,7 +124,7 @@ final class MessagePackEncoder: Encoder {
             merged += ownBytes[copiedUpTo...]
             buffer.bytes.replaceSubrange(start..., with: merged)
         }
-        // A type without properties may open no container at all.
+        // Prepend the header. A type without properties may not have opened a container, and is written as an empty map.
         if kind != .single { buffer.bytes.insert(contentsOf: MessagePackBuffer.header(isMap: kind != .array, count: count), at: start) }
     }
 }

@@ -17,12 +17,11 @@ final class MessagePackSource {
     struct Malformed: Error { let offset: Int }
 
     private let bytes: [UInt8]
-    /// The start and end offsets of all non-empty arrays and maps, in order, so that skipping one does not rescan it at every level.
+    /// The start and end offsets of all non-empty arrays and maps, in order. They let the decoder skip a container without rescanning it.
     private var containers: [(start: Int, end: Int)] = []
     /// How deeply non-empty arrays and maps are nested.
     private(set) var depth = 0
 
-    /// Scans and validates the whole input.
     init(_ bytes: [UInt8]) throws {
         self.bytes = bytes
         var offset = 0, open: [(container: Int, remaining: Int)] = []

@@ -5,10 +5,11 @@ internal import Foundation
 #endif
 
 /// Tracks an encoder's nesting depth. Decoders accept at most 511 nested arrays and maps, so that no input can overflow the stack. Encoders
-/// reject values that could not be decoded again, before overflowing the stack themselves.
+/// enforce the same limit, so that they neither overflow the stack nor write a value that cannot be decoded.
 package struct Nesting {
     package static let containersMax = 511
-    /// The encoding levels allowed per container. Wrapper types open no array or map, but still use stack space.
+    /// How many nested `encode` calls are allowed per array or map. Wrapper types need this limit, because they use stack space without
+    /// opening a container.
     private static let levelsPerContainer = 4
 
     private let limit: Int

@@ -3,7 +3,7 @@ extension Cluster {
     /// The current time, in milliseconds since 1970.
     package var milliseconds: UInt64 { now.milliseconds }
 
-    /// The current time as a stamp. Its origin is zero because no peer has minted it.
+    /// The current time as a stamp. Its origin is zero because it does not belong to any peer's write.
     package var now: Stamp { Stamp(clock: clock.reading(), origin: 0) }
 
     package func tombstoneExpiry() -> Tick { Tick(milliseconds: milliseconds + ByteStore.tombstoneMilliseconds) }
@@ -12,7 +12,7 @@ extension Cluster {
 
     package func makeStamp(above stamp: Stamp) -> Stamp { Stamp(clock: clock.nextReading(above: stamp.clock), origin: me.originTag) }
 
-    /// Mints a stamp above `stamp`, or returns `nil` if it would be later than `limit` (milliseconds since 1970, or `nil` for no limit).
+    /// Creates a stamp higher than `stamp`. Returns `nil` if the new stamp would be later than `limit`, in milliseconds since 1970.
     package func makeStamp(above stamp: Stamp, until limit: UInt64?) -> Stamp? {
         guard let limit else { return makeStamp(above: stamp) }
         return clock.nextReading(above: stamp.clock, until: limit).map { Stamp(clock: $0, origin: me.originTag) }
@@ -28,7 +28,7 @@ extension Cluster {
         return total > age ? total - age : 0
     }
 
-    /// Returns the milliseconds until `expiry`. Rounding up to whole ticks would let a near-cache entry outlive the stored entry.
+    /// Returns the exact milliseconds until `expiry`. If this were rounded up to ticks, a near-cache entry could outlive the stored entry.
     package func millisecondsLeft(_ expiry: Tick?) -> UInt64? {
         guard let expiry else { return nil }
         let now = milliseconds

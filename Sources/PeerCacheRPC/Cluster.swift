@@ -40,13 +40,13 @@ package final class Cluster: Sendable {
     /// This peer's ID. It changes if another process turns out to have the same ID.
     package var me: PeerID { routing.me }
 
-    /// The response to a request that this peer cannot serve under its placement.
+    /// The response to a request for a key that this peer does not serve according to its current placement.
     package var notOwner: Response { .notOwner(placement: routing.digest) }
 
-    /// Whether a member of the cluster still runs commit a5176cb.
+    /// Whether any member still runs commit a5176cb, which uses an older format for tags.
     package var hasLegacyTagMembers: Bool { routing.view?.members.contains { $0.status.isPresent && $0.record.hasLegacyTags } ?? false }
 
-    /// Asks a peer for its member list.
+    /// Asks another peer for its member list.
     package func synchronize(with peer: PeerID) { lifecycle.transport?.synchronize(with: peer) }
 
     // MARK: Requests
@@ -114,8 +114,8 @@ package final class Cluster: Sendable {
         for peer in missing { await waitForConnection(to: peer, orChangeOf: routing.digest, within: .milliseconds(500)) }
     }
 
-    /// How long a replica keeps serving reads after it loses its connection to the owner. Most clusters declare a failed owner dead sooner.
-    /// After this time, the owner is probably alive and accepting writes that this peer does not receive.
+    /// How long a replica keeps serving reads after it loses its connection to the owner. A failed owner is usually declared dead sooner.
+    /// So once this time has passed, the owner is probably alive and accepting writes that this replica is missing.
     private static let disconnectedReadWindow = Duration.seconds(5)
 
     /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.

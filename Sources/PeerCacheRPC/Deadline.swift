@@ -8,7 +8,7 @@ package struct Deadline: Sendable {
     /// The timeout for a single request, in nanoseconds.
     package let requestTimeout: Int64
 
-    /// The timeout of a request that is sent now.
+    /// The timeout to use for a request that is sent now.
     package var remaining: Duration { .nanoseconds(RequestTimeout(self).timeout(at: ClusterClock.monotonicNanoseconds)) }
 
     /// The latest deadline that an operation of the current task may have, in monotonic nanoseconds.
@@ -29,14 +29,14 @@ package struct Deadline: Sendable {
 
 /// The timeout of a single request. If the call has a deadline, the remaining time is computed when the request is sent.
 package struct RequestTimeout: Sendable {
-    /// The minimum timeout of a request near the deadline. Without it, a write could time out at once and leave its outcome unknown.
+    /// The timeout that a request gets even if the deadline is closer. Otherwise a write could time out at once, with an unknown outcome.
     private static let minimumNanoseconds: Int64 = 250_000_000
 
     /// The timeout in nanoseconds, unless the deadline comes first.
     package let nanoseconds: Int64
     /// The deadline of the call, in monotonic nanoseconds.
     package private(set) var deadline = Int64.max
-    /// A deadline that applies only while the peer sends nothing at all, in monotonic nanoseconds.
+    /// An earlier deadline that applies only if nothing at all arrives from the other peer, in monotonic nanoseconds.
     package var silenceDeadline: Int64?
 
     package init(_ duration: Duration) {
@@ -52,7 +52,7 @@ package struct RequestTimeout: Sendable {
     /// Returns the timeout of a request that is sent at the monotonic time `now`, in nanoseconds.
     package func timeout(at now: Int64) -> Int64 { min(nanoseconds, max(deadline &- now, Self.minimumNanoseconds)) }
 
-    /// Returns the shorter timeout that applies while the peer sends nothing at all, in nanoseconds.
+    /// Returns how long to wait if nothing at all arrives from the other peer, in nanoseconds.
     func silenceLimit(at now: Int64) -> Int64? { silenceDeadline.map { max($0 &- now, Self.minimumNanoseconds) } }
 
     /// Converts a timeout to the unit of the wire format, rounding up.
@@ -72,8 +72,8 @@ extension Cluster {
 
     /// Returns the deadline of a multi-key call that began at `start`, in monotonic nanoseconds.
     ///
-    /// The call gets `ceil(max(keyCount / keysMax, byteCount / 8 MiB))` timeouts, because the batches for each owner are sent sequentially.
-    /// `keysMax` is ``WireLimits/keysMax``.
+    /// Large calls get more time, because the batches for each owner are sent one after another. The call gets one timeout for every
+    /// ``WireLimits/keysMax`` keys or for every 8 MiB, whichever gives more.
     package func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
         let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
         return start + callTimeout * Int64(extraTimeouts + 1)

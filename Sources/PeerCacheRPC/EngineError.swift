@@ -15,7 +15,7 @@ package struct EngineError: CodedError, CustomStringConvertible {
     }
 }
 
-/// The common interface of ``EngineError`` and `PeerCacheError`, which reaches the engine when a cache read inside a loader fails.
+/// The common interface of ``EngineError`` and `PeerCacheError`. The engine sees the public error if a loader's own cache read fails.
 package protocol CodedError: Error {
     var kind: ErrorKind { get }
     var message: String { get }

@@ -3,11 +3,11 @@ package final class PeerLifecycle: Sendable {
     package enum Phase: Sendable {
         /// `run()` has not been called.
         case idle
-        /// `run()` has been called, or the peer is restarting with a new ID, and it is not listening yet.
+        /// The peer is not listening yet. Either `run()` has just been called, or the peer is restarting with a new ID.
         case starting
-        /// The peer is listening, but is still discovering other peers (for an observer: any peer that holds slots). Operations wait,
-        /// because other peers would not see their writes. All waiting operations time out together at `deadline`, in monotonic
-        /// nanoseconds. It is `nil` until the first operation waits, and is then one `requestTimeout` away.
+        /// The peer is listening, but is still looking for other peers. An observer looks for any peer that holds slots. Operations wait
+        /// during this phase, because other peers would not see their writes. The first operation to wait sets `deadline` (in monotonic
+        /// nanoseconds) one `requestTimeout` ahead, and all waiting operations time out together at that deadline.
         case discovering(PeerTransport, deadline: Int64?)
         /// The peer has joined its cluster.
         case running(PeerTransport)
@@ -63,8 +63,8 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    /// Whether the peer has joined, which means that its placement includes all peers that it has discovered or been contacted by. Before
-    /// that, its responses cannot be trusted, because it considers itself the owner of every key but has no data.
+    /// Whether the peer has joined its cluster, which means that its placement includes every peer that it knows of. Until then, the peer
+    /// has no data but believes that it owns every key, so its responses cannot be trusted.
     package var hasJoined: Bool {
         if isOpen.load(ordering: .acquiring) { return true }
         return switch currentPhase {
@@ -109,7 +109,6 @@ package final class PeerLifecycle: Sendable {
     /// Waits until a shutdown is requested or the task is cancelled.
     package func waitForStopRequest() async { await stopSignal.wait { isStopRequested.load(ordering: .acquiring) } }
 
-    /// Signals that all of the peer's tasks have ended.
     package func signalStopped() { stopSignal.notify() }
 
     /// Waits until the peer has stopped or the task is cancelled.

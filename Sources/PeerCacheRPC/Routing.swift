@@ -2,7 +2,6 @@
 package final class Routing: Sendable {
     package let placement: Placement
     package let me: PeerID
-    /// The member list that corresponds to the placement.
     package let view: MembershipView?
     /// This peer's index among the placement's members, or `nil` if it is not one of them.
     package let myIndex: Int?

@@ -22,7 +22,7 @@ package final class RegionLink: Sendable {
         var isProbing = false
         /// The time of the last response in milliseconds since 1970, or 0 if there has been none.
         var respondedAt: Int64 = 0
-        /// When the first request failed, and whether that has been logged. These apply only until the region's first response.
+        /// When the first request failed, and whether a warning has been logged. These are used only while the region has never responded.
         var failingSince: Int64 = 0, isReported = false
         /// The length and end of the last outage that lasted several seconds, in milliseconds.
         var lastOutage: (length: Int64, ended: Int64) = (0, 0)
@@ -66,7 +66,7 @@ package final class RegionLink: Sendable {
     private static let probeInterval: Int64 = 1_000
     private static let outageThreshold: Int64 = 3_000
     private static let warningDelay: Int64 = 10_000
-    /// An invalidation that took more than this many milliseconds is repeated later, because the databases may have lagged too.
+    /// If delivering an invalidation takes more milliseconds than this, it is repeated later, because the databases may be lagging too.
     private static let lateThreshold: Int64 = 2_000
 
     package init(
@@ -129,7 +129,6 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// Whether the region has responded within the last few seconds.
     package var isReachable: Bool { state.withLock { !$0.isDown } }
 
     // MARK: Queuing
@@ -306,7 +305,7 @@ package final class RegionLink: Sendable {
                 let delivered = batch.without(undelivered.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
                 _ = state.outbox.acknowledge(delivered)
                 let delay = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
-                // The other region's databases may be just as late as this batch was, so invalidate its buckets again later.
+                // Database replication may be as late as this batch, so the other region could reload old data. Invalidate again later.
                 if delay > Self.lateThreshold { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now) }
             case .buckets:
                 if undelivered == nil {
@@ -328,7 +327,7 @@ package final class RegionLink: Sendable {
         )
     }
 
-    /// Returns the value of a write if this peer still owns the key, the value has not been replaced, and it fits in one frame.
+    /// Returns the value that `change` wrote. Returns `nil` if the key has a new owner or value, or if the value exceeds one frame.
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
         guard cluster.routing.isOwned(change.hash), let found = cache.storedValue(change.hashedKey), found.stamp <= change.stamp,
             found.bytes.readableBytes <= WireLimits.chunkBytes

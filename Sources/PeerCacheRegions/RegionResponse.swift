@@ -1,18 +1,17 @@
 internal import PeerCacheEngine
 
-/// The response of a key's owner in another region to an `outdate` request. It decides whether the new value may be sent there.
+/// How a key's owner in another region responded to an invalidation. The sender uses it to decide whether to send the new value too.
 enum RegionResponse: Hashable, Sendable {
     /// The owner did not acknowledge the request.
     case none
     /// The owner has dropped any older value, or stored the value that was sent. The stamp is the key's latest known stamp in that region,
     /// or zero if the cache there does not accept values.
     case done(Stamp)
-    /// The owner has dropped any older value, but its region may have a write of the key that has not reached this region yet.
+    /// The owner has dropped any older value. However, the other region may have written the key too, and not have told this region yet.
     case possibleConflict(Stamp)
     /// The key's latest known stamp has changed since the previous response.
     case stampChanged
 
-    /// Whether the next request should wait for a while.
     var needsDelay: Bool {
         switch self {
         case .none, .possibleConflict: true
@@ -22,7 +21,6 @@ enum RegionResponse: Hashable, Sendable {
 
     enum Step: Hashable, Sendable {
         case sendValue(seen: Stamp)
-        /// Repeat the request after a short delay.
         case retry(seen: Stamp)
         case stop
     }

@@ -28,8 +28,9 @@ package struct RegionServer: Plugin {
         return true
     }
 
-    /// Removes a key that was written in another region, unless the local value is identical. A missing key also gets a tombstone, so that
-    /// running loads cannot store old data. If `seen` is set, this is a follow-up request that stores the value or checks for a conflict.
+    /// Removes a key that was written in another region, unless the local value is identical. Even a missing key gets a tombstone, so that
+    /// a load in progress cannot store old data. A nonzero `seen` is the stamp from this peer's earlier response. It marks a follow-up
+    /// request, which either stores the new value or checks again for a conflict.
     private func invalidate(_ request: CacheRequest, keeping valueDigest: UInt64, seen: Stamp) {
         let cache = request.cache, key = request.key, reply = request.reply
         guard crossesRegions(cache) else { return reply.send(.ok) }
@@ -60,7 +61,7 @@ package struct RegionServer: Plugin {
         cache.options.sendsValuesToRegions && regions?.hasUnsentWrite(of: cache, key) == true
     }
 
-    /// - Parameter wasWritten: Whether, when the request arrived, this region may have had a write of the key that it had not sent yet.
+    /// - Parameter wasWritten: Whether this region may have had an unsent write of the key when the request arrived.
     private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
         guard cache.options.sendsValuesToRegions else { return reply.send(.ok) }
         reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))

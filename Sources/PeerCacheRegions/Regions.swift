@@ -4,8 +4,8 @@
 
 package import PeerCacheEngine
 
-/// The plug-in that sends invalidations to other regions (`Regions.md`). It covers the writes that this peer handled as an owner. If an
-/// owner dies before sending its invalidations, the plug-in also covers the writes that this peer received as that owner's replica.
+/// The plug-in that sends invalidations to other regions (`Regions.md`). Normally, a key's owner sends them. An owner can die before it has
+/// done so, so the plug-in also tracks the writes that this peer receives as a replica, and sends invalidations for them in that case.
 package final class Regions: Plugin, WriteObserver {
     package let links: [RegionLink]
     private let recent = Lock(RecentReplicatedWrites())
@@ -61,7 +61,8 @@ package final class Regions: Plugin, WriteObserver {
     }
 
     /// Invalidates the buckets that a dead owner recently wrote, because it may have died before notifying the other regions. Every replica
-    /// does this, because a new owner that has just joined lacks those writes, and because a peer can die after handing off its slots.
+    /// does this, and not only the new owner. A new owner that has just joined has not seen those writes, and the old owner may also have
+    /// died after it handed off its slots.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
         let pending = recent.withLock { recent in
             for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }
@@ -92,7 +93,6 @@ package final class Regions: Plugin, WriteObserver {
     }
 }
 
-/// Whether a cache exchanges invalidations with other regions.
 package func crossesRegions(_ cache: UntypedCache) -> Bool {
     cache.options.sendsRemovalsToRegions && cache.votes == nil && cache.failure == nil
 }

@@ -1,15 +1,16 @@
 package import PeerCacheEngine
 
-/// An observer of another region's cluster. `PeerCache` provides one, because an observer is a complete peer.
+/// An observer, which connects to another region's cluster but stores no data. `PeerCache` implements this, because it takes a whole peer.
 package protocol RegionObserver: Sendable {
     var cluster: Cluster { get }
     func run() async throws
 }
 
-/// Returns a digest that tells values apart without sending them. It is never zero.
+/// Returns a hash of the value, so that two regions can compare their values without sending them. The hash is never zero.
 func digest(of found: FoundValue) -> UInt64 { max(1, found.bytes.withUnsafeReadableBytes { publicHash($0) }) }
 
-/// Sends requests to another region through an observer of its cluster. Keys hash alike everywhere, so the local caches can be used.
+/// Sends requests to another region through an observer of its cluster. The methods take this region's caches and hashed keys, because a
+/// key has the same hash in every region.
 struct RemoteRegion: Sendable {
     let cluster: Cluster
 
@@ -48,7 +49,7 @@ struct RemoteRegion: Sendable {
     func clear(_ cache: UntypedCache) async -> Bool {
         let hasAllClocks = await cluster.broadcast(cache.message(.readClock))
         for _ in 0..<(hasAllClocks ? 1 : 2) {
-            // If a member's clock could not be read, a second round uses a stamp that is also above that member's writes.
+            // A member whose clock could not be read may have writes above the first stamp. The second round's stamp covers those too.
             let stamp = cluster.makeStamp(above: .zero)
             let isDone = await untilMembersAgree {
                 await cluster.broadcast(cache.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
@@ -72,7 +73,7 @@ struct RemoteRegion: Sendable {
 
     private static let roundsMax = 5
 
-    /// Calls `send` with the placement's digest until it succeeds without a placement change, for a limited number of rounds.
+    /// Calls `send` with the current placement digest. Retries up to `roundsMax` times if it fails or the placement changes meanwhile.
     private func untilMembersAgree(_ send: (UInt64) async -> Bool) async -> Bool {
         for _ in 0..<Self.roundsMax {
             let routing = cluster.routing

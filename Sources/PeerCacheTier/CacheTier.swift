@@ -4,7 +4,7 @@ package import PeerCacheEngine
 package final class CacheTier: BackingStore {
     package let tier: Tier
     package let keyFormat: TierKeyFormat
-    /// When this peer registered the cache. This peer sees every later `removeAll`, and wrote no entries before this time.
+    /// When this peer registered the cache. Before this time it wrote no entries, and since this time it has seen every `removeAll`.
     package let registeredAt: Stamp
 
     package init(_ tier: Tier, cache: String) {
@@ -43,8 +43,8 @@ package final class CacheTier: BackingStore {
 
     // MARK: Reads
 
-    /// Looks up a missing key in the tier, and stores a hit like a load's result. The value gets the lease's stamp, so that a concurrent
-    /// write or removal wins, and because its original stamp may be below the eviction watermark.
+    /// Looks up a missing key in the tier, and caches a hit as if it had been loaded. The value gets the stamp of the load's lease, so that
+    /// a write or removal during the lookup wins. Its original stamp could also be rejected for being below the eviction watermark.
     package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough {
         let cache = owner.cache
         guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
@@ -77,7 +77,7 @@ package final class CacheTier: BackingStore {
 }
 
 extension Tier {
-    /// Reads a key's record, ignoring one that is invalid. Returns `nil` if the store is unavailable or may be stale for this key.
+    /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or its copy of the key may be stale.
     package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierKeyFormat) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
@@ -93,7 +93,7 @@ extension Tier {
             return nil
         }
         let storedWatermark = TierWatermark(values[1], in: expected.datasetID)
-        // The watermark was evicted or changed, for example because other peers found an older dataset. Check it at the next tick.
+        // The store has lost the watermark, or other peers have replaced it after finding an older dataset. Recheck at the next tick.
         if storedWatermark == nil || storedWatermark != expected.watermark { state.withLock { $0.nextWatermarkCheck = .min } }
         guard let watermark = storedWatermark ?? (values[1] == nil ? expected.watermark : nil) else { return nil }
         guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }

@@ -14,7 +14,7 @@ package final class RedisTierStore: TierBackend {
             writes.close()
         }
     }
-    /// The reason why a server cannot be used. It may be resolved by the next connection attempt.
+    /// An error that explains why the server cannot be used. The next attempt to connect may still succeed.
     package struct ServerError: Error, CustomStringConvertible {
         package let description: String
     }
@@ -130,7 +130,6 @@ package final class RedisTierStore: TierBackend {
         }
     }
 
-    /// Parses the `name:value` lines of `INFO` replies.
     package static func info(_ replies: some Sequence<RedisReply>) throws(ServerError) -> [Substring: Substring] {
         var info: [Substring: Substring] = [:]
         for reply in replies {
@@ -147,11 +146,10 @@ package final class RedisTierStore: TierBackend {
 
     private static func isCluster(_ info: [Substring: Substring]) -> Bool { mode(info) == "cluster" }
 
-    /// The separator between the `run_id` and the replication ID in a dataset ID.
     static let replicationIDSeparator = " master_replid:"
 
-    /// Derives the dataset ID from `INFO`. It is different for each server and after each restart. The replication ID reveals that a server
-    /// was temporarily a replica, after which it has another server's data under its old `run_id`.
+    /// Derives the dataset ID from `INFO`. The `run_id` differs between servers and changes on restart. That is not enough, because a
+    /// server that was briefly a replica keeps its `run_id` but now has another server's data. The replication ID detects that case.
     package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
         if mode(info) == "sentinel" { throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)") }
         // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
@@ -198,8 +196,8 @@ package final class RedisTierStore: TierBackend {
     // MARK: Writing
 
     /// A Lua script that stores a record unless a newer one exists. It returns 1 if it stored the record, 0 if a newer one exists, and 2 if
-    /// the server is full. Stamps are compared byte by byte, because Lua's string comparison depends on the server's locale. If the record
-    /// does not fit, the script deletes the old one, which a full server allows, and then writes a tombstone.
+    /// the server is full. Stamps are compared byte by byte, because Lua's string comparison depends on the server's locale. If the server
+    /// is full, the script deletes the old record, which is allowed even then, and writes a tombstone in its place.
     private static let script = """
         local key, new, life = KEYS[1], ARGV[1], ARGV[2]
         local old = redis.call('GETRANGE', key, 1, 12)

@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 
 /// Resends entries that the store may be missing, after an owner has died or the dataset has changed.
 extension Tier {
-    /// The number of pending changes above which a resend pauses.
+    /// A resend pauses while the outbox holds more than this many changes.
     private static let waitingMax = 512
 
     /// Resends the recent entries of slots that this peer has taken over, because their previous owner may have died before sending them.
@@ -10,7 +10,7 @@ extension Tier {
         let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
         let (old, outage) = state.withLock { (exchange(&$0.routing, with: routing), $0.link.outage(at: now)) }
         guard let old, old.digest != routing.digest, !old.placement.isEmpty, routing.myIndex != nil else { return }
-        // Go back to the start of the last outage that this peer saw, plus ten seconds for writes that were still in flight.
+        // Resend everything since the last store outage began, if there was one. Add ten seconds for writes that were still in flight.
         let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds
         let since = clock > age ? clock - age : 0
         _ = tasks.start {
@@ -46,7 +46,7 @@ extension Tier {
             return true
         }
         for slot in Slot.all where cluster.routing.placement.owner(of: slot) == cluster.me {
-            // A slot that is being taken over may still receive newer entries.
+            // Wait until any takeover of the slot is complete, because the slot may still receive newer entries.
             while replicator.availability(of: slot) != .owner || !replicator.lease.isHeld {
                 guard cluster.routing.placement.owner(of: slot) == cluster.me else { return false }
                 guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return false }

@@ -2,15 +2,15 @@ package import PeerCacheEngine
 
 /// Writes the caches' watermarks and the current values of changed keys to the store.
 extension Tier {
-    /// How long the store keeps tombstones, and values past their expiry. They must stay to reject older writes that arrive late.
+    /// How long the store keeps tombstones and expired values. Their stamps are needed to reject older writes that arrive late.
     private static let tombstoneLifetime = Duration.seconds(600), expiryGracePeriod = Duration.seconds(60)
     /// The maximum size of one write operation, unless a single value is larger.
     private static let bytesMax = 1 << 20
 
     // MARK: Watermarks
 
-    /// Ensures that each cache has a watermark in the current dataset, because its entries are invalid without one. The watermarks are also
-    /// read periodically, because a full server evicts the least-read keys first.
+    /// Ensures that each cache has a watermark in the current dataset, because the cache's entries are invalid without one. This also reads
+    /// the watermarks periodically to keep them from being evicted, because a full server evicts the least-read keys first.
     package func ensureWatermarks() {
         let caches = caches.all.filter { cacheTier(of: $0) != nil }
         // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
@@ -52,8 +52,9 @@ extension Tier {
                     state.watermarks[cache.index] = nil
                     return true
                 }
-                // Entries of another dataset are invalid anyway. If no watermark is stored, the store may have evicted the watermark of an
-                // earlier `removeAll`. The new watermark then trusts only entries written since this peer registered the cache.
+                // A watermark from another dataset only needs to be replaced, because that dataset's entries are invalid anyway. If there
+                // is no watermark at all, the store may have evicted one that recorded a `removeAll`. To keep removed entries from coming
+                // back, trust only the entries written since this peer registered the cache.
                 let watermark =
                     known
                     ?? TierWatermark(
@@ -134,8 +135,9 @@ extension Tier {
         return await write(entries)
     }
 
-    /// Builds the record for a changed key. A key with no local value gets a tombstone stamped just below the change, because the store may
-    /// already have the new value. Tagged values also become tombstones, because only the peers know which tags were removed.
+    /// Builds the record for a changed key. If this peer has no value for the key, the record is a tombstone. Its stamp is just below the
+    /// change's stamp, so that it does not replace the new value if the store already has it. Tagged values are also written as tombstones,
+    /// because the store cannot tell whether one of their tags has been removed.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
         guard let found = cache.storedValue(change.hashedKey), found.tags.isEmpty else {
@@ -160,8 +162,9 @@ extension Tier {
         return await overwriteFutureStamps(refused)
     }
 
-    /// Handles writes that the store rejected because it has a higher stamp, usually from another owner. A stored stamp in the future means
-    /// that the cluster has restarted with an earlier clock. In that case the write is repeated with a stamp above the stored one.
+    /// Handles writes that the store rejected because it has a record with a higher stamp. Usually another owner wrote that record, and it
+    /// stays. But a stamp in the future means that the cluster has restarted with an earlier clock, so the write is repeated with a higher
+    /// stamp.
     private func overwriteFutureStamps(_ refused: [TierWrite]) async -> Bool {
         let keys = refused.map(\.key)
         guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }

@@ -14,11 +14,12 @@ package final class Tier: Plugin {
     package struct State: Sendable {
         var link = TierLink()
         var outbox: Outbox
-        /// The store's dataset ID, as returned by ``TierBackend/connect()``.
+        /// Identifies the data in the store, and changes if the store restarts or is replaced. ``TierBackend/connect()`` returns this ID.
         package var datasetID = ""
         /// Whether the dataset ID changed at the last reconnect, which means that the dataset has only just come into use.
         var isNewDataset = false
-        /// The known watermark of each cache in this dataset. This peer sees every `removeAll`, so it can rewrite a lost watermark.
+        /// Each cache's watermark, the stamp up to which its entries in the store are invalid. This peer sees every `removeAll`, so it can
+        /// write a watermark again if the store loses it.
         var watermarks: [CacheIndex: TierWatermark] = [:]
         /// When to check next that the store still has the watermarks, in monotonic nanoseconds.
         var nextWatermarkCheck = Int64.min
@@ -47,7 +48,7 @@ package final class Tier: Plugin {
 
     /// The time limit for an attempt to connect, in nanoseconds. It is at least a second, because an attempt takes several round trips.
     private var connectTimeout: Int64 { max(timeout, 1_000_000_000) }
-    /// The minimum expected throughput, by which the timeout is extended for large values.
+    /// The lowest throughput to expect from the store. It determines how much extra time an operation gets for large values.
     private static let bytesPerSecondMin: Int64 = 10_000_000
 
     package let cluster: Cluster
@@ -68,12 +69,10 @@ package final class Tier: Plugin {
         if case .stopped = event { stop() }
     }
 
-    /// Returns a cache's part of the tier, or nil if the cache does not use the tier.
     func cacheTier(of cache: UntypedCache?) -> CacheTier? { cache?.backingStore as? CacheTier }
 
     package var isUp: Bool { state.withLock { $0.link.isUp } }
 
-    /// The number of changes that have not been written to the store yet.
     package var pendingCount: Int { state.withLock { $0.outbox.count } }
 
     // MARK: Operations

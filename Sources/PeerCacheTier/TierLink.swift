@@ -19,7 +19,7 @@ struct TierLink: Sendable {
 
     var isUp: Bool { if case .up = phase { true } else { false } }
 
-    /// Whether the peer operates without the store. A link that is still starting is not in an outage.
+    /// Whether the peer is running without the store because of an outage. This is false during the first attempt to connect.
     var isUnavailable: Bool { !isUp && !isStarting }
 
     mutating func endStartup() { isStarting = false }
@@ -31,7 +31,6 @@ struct TierLink: Sendable {
         return true
     }
 
-    /// The start time of the running connection attempt, or `nil` if there is none.
     var connectingSince: Int64? { if case .connecting(let since) = phase { since } else { nil } }
 
     mutating func connected(at now: Int64) {
@@ -53,7 +52,8 @@ struct TierLink: Sendable {
         phase = .down(retryAt: now + backoff / 2 + Int64(Double(backoff / 2) * jitter))
     }
 
-    /// Returns the start of the last outage if it is ongoing or ended in the last minute, since other peers may still have unsent changes.
+    /// Returns when the last outage began, or `nil` if there was none recently. An outage still counts for a minute after it ends, because
+    /// other peers may not have sent all of their queued changes yet.
     func outage(at now: Int64) -> Int64? {
         guard let outage = lastOutage, outage.ended.map({ now - $0 < 60_000_000_000 }) ?? true else { return nil }
         return outage.began

@@ -6,12 +6,12 @@ package struct TierRecord: Sendable, Hashable {
     package enum Content: Sendable, Hashable {
         case removal
         /// - Parameters:
-        ///   - end: The expiry in milliseconds since 1970 by the cluster's clock, or `nil` if the value does not expire.
-        ///   - types: The cache's `CacheTypes.fingerprint`.
-        ///   - state: The ``TierRecord/fingerprint(_:)`` of the dataset ID. The value is invalid in any other dataset.
+        ///   - expiresAt: The expiry in milliseconds since 1970 by the cluster's clock, or `nil` if the value does not expire.
+        ///   - typeFingerprint: The cache's `CacheTypes.fingerprint`.
+        ///   - datasetHash: The ``TierRecord/fingerprint(_:)`` of the dataset ID. The value is invalid in any other dataset.
         case value([UInt8], expiresAt: UInt64?, typeFingerprint: UInt32, datasetHash: UInt64)
         /// A cache's watermark. All entries with the record's stamp or a lower one are invalid.
-        /// - Parameter state: The dataset ID at the time of writing.
+        /// - Parameter datasetID: The dataset ID at the time of writing.
         case watermark(datasetID: String)
     }
 
@@ -74,7 +74,7 @@ package struct TierRecord: Sendable, Hashable {
         }
     }
 
-    /// Hashes a dataset ID. Each entry carries the hash of the ID in its cache's watermark.
+    /// Hashes a dataset ID. An entry is valid only if it carries the hash of the dataset ID that its cache's watermark names.
     package static func fingerprint(_ datasetID: String) -> UInt64 { publicHash(datasetID) }
 
     private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
@@ -87,7 +87,6 @@ package struct TierRecord: Sendable, Hashable {
 /// A cache's watermark in the backing store. All entries with its stamp or a lower one are invalid.
 struct TierWatermark: Sendable, Hashable {
     var stamp: Stamp
-    /// The dataset ID at the time when the watermark was written.
     var datasetID: String
 
     init(stamp: Stamp, datasetID: String) { (self.stamp, self.datasetID) = (stamp, datasetID) }

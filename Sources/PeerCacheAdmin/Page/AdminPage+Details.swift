@@ -4,7 +4,6 @@ internal import PeerCacheMembership
 extension AdminPage {
     // MARK: Peer page
 
-    /// Renders the detail page of a peer, or returns nil if no member has that ID.
     func peer(id: String) -> (title: String, HTML)? {
         guard let member = status.members.first(where: { $0.id == id }) else { return nil }
         var fields: [(String, HTML)] = [
@@ -64,7 +63,6 @@ extension AdminPage {
         )
     }
 
-    /// Returns the note on encryption that follows the connection count.
     private func encryption(_ peerStatus: PeerStatus) -> String {
         switch peerStatus.plainConnections {
         case nil: ""

@@ -76,7 +76,6 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// The estimated hit ratios with half and with double the memory.
     private var hitRatioEstimates: HTML {
         guard let ratios = status.hitRatios else { return .none }
         func percent(_ ratio: Double) -> String { NumberFormat.percent(ratio, of: 1) }
@@ -110,7 +109,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// Shortens a long peer name by dropping the leading words that it shares with the most similar name, as pod and host names often do.
+    /// Shortens a long peer name by dropping the leading words that it shares with another peer. Pod and host names often share a prefix.
     func abbreviated(_ title: String) -> String {
         guard title.count > 18 else { return title }
         let common = status.members.map(\.title).filter { $0 != title }.map { zip($0, title).prefix { $0 == $1 }.count }.max()
@@ -130,7 +129,7 @@ struct AdminPage: Sendable {
                 <code>peer.cache(…)</code>.</p></section>
                 """
         }
-        // Count the caches that were left out too. All peers have the same caches, but each peer reports only its most frequently read.
+        // Each peer reports only its most read caches, so add the number that it left out. All peers have the same caches.
         let count = status.reported.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
         let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
         let countText = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"

@@ -42,7 +42,6 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
         return escaped
     }
 
-    /// Percent-encodes text for use as a URL path component.
     static func percentEncoded(_ text: String) -> String {
         text.utf8.reduce(into: "") { path, byte in
             switch byte {

@@ -26,7 +26,6 @@ enum NumberFormat {
         return (isRounded ? "\(Int(percentage.rounded()))" : fixed(percentage, 1)) + " %"
     }
 
-    /// Formats a time span as a whole number of seconds, minutes, hours or days.
     static func span(seconds: Int) -> String {
         switch seconds {
         case ..<120: "\(max(0, seconds)) s"

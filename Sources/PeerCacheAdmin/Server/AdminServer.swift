@@ -64,8 +64,8 @@ package final class AdminServer: Sendable {
         if isStopped { listener.close(promise: nil) }
     }
 
-    /// Registers a connection. At the connection limit, closes the oldest connection that is still sending its request or has already been
-    /// answered. Health probes spend almost no time in either state, so they are not affected.
+    /// Registers a connection. At the limit, this makes room by closing the oldest connection that is not waiting for a response. Health
+    /// probes are not affected, because they send their request at once and disconnect as soon as they have the response.
     private func admit(_ channel: any Channel) -> Bool {
         let (isAdmitted, displaced): (Bool, (any Channel)?) = state.withLock { state in
             guard !state.isStopped else { return (false, nil) }
@@ -198,7 +198,8 @@ private final class AdminHandler: ChannelInboundHandler {
         headers.add(name: "Connection", value: "close")
         context.write(wrapOutboundOut(.head(HTTPResponseHead(version: .http1_1, status: response.status, headers: headers))), promise: nil)
         if !isHead { context.write(wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil) }
-        // Close only the output side, because a client that is still sending would otherwise lose the response. The client closes the rest.
+        // Close only our output and let the client close the connection. A full close could make a client that is still sending its request
+        // lose the response.
         context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { [server, channel = context.channel] _ in
             server.responseWasSent(to: channel)
             channel.close(mode: .output, promise: nil)

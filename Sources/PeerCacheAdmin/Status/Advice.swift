@@ -23,7 +23,8 @@ extension PeerStatus.Cache {
         /// The total time spent in the last minute on reads that missed the near cache, and on loader calls.
         package var readSeconds: Double
         package var loadSeconds: Double
-        /// Whether reads were slower on average than loads in each of the last ten minutes. Nil if there were no reads or no report.
+        /// Whether the average read was slower than the average load in each of the last ten minutes. Nil if unknown or there were no
+        /// reads.
         package var isUseless: Bool?
         /// The cache's ``CacheOptions/softTimeout``, or nil if it has no effect.
         package var softMilliseconds: Double?

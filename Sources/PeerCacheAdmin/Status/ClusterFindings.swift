@@ -31,7 +31,7 @@ package struct Finding: Sendable, Hashable {
 }
 
 extension ClusterStatus {
-    /// Member lists that differ for this long indicate a partition rather than a deploy that is still being gossiped.
+    /// Member lists differ briefly during a deploy. If they differ for this long, the cluster is considered partitioned.
     private static let convergenceSeconds = 20
     /// The time within which a supervisor is expected to restart a dead process.
     static let restartSeconds = 120

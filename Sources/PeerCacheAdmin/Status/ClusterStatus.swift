@@ -10,7 +10,6 @@ package struct ClusterStatus: Sendable {
         package var zone: String
         package var status: MemberStatus
         package var cause: DeathCause?
-        /// The number of seconds since the member left or died.
         package var secondsSinceDeparture: Int?
         /// The member's uptime in seconds, if it is known.
         package var uptimeSeconds: Int?
@@ -64,7 +63,7 @@ package struct ClusterStatus: Sendable {
         }
     }
 
-    /// Whether more than half of the members are suspected or dead and not replaced, which suggests that this peer is partitioned.
+    /// Whether this peer has lost contact with more than half of the members. It counts suspects, and dead members with no replacement.
     var mayBePartitioned: Bool {
         let lost = unreplacedDead.count, missing = lost + present.count { $0.status == .suspect }, total = lost + present.count
         return total > 2 && missing * 2 > total
@@ -94,14 +93,14 @@ struct CacheTotals: Sendable {
     /// Whether any peer can load values. Peers on earlier versions do not report this and are assumed to have a loader.
     var hasLoader = false
     var failure: PeerStatus.LoadFailure?
-    /// The time spent on reads and loads, in seconds per second.
+    /// The seconds spent on reads and on loads during an average second.
     var costs: PeerStatus.Cache.Costs?
 
     var readCount: Double { near + own + peer + misses }
     /// Whether the cache is empty and was not used in the last minute.
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
-    /// The rate of reads that found a cached value. A read that makes another peer load counts as a hit for its caller, and a miss without
-    /// a loader causes no load. Neither rate covers all uncached reads, so `max(loads, misses)` is subtracted.
+    /// The rate of reads that found a cached value. Neither `misses` nor `loads` counts all the other reads. A read that makes another peer
+    /// run the loader is not counted as a miss, and a miss in a cache with no loader causes no load. So the larger rate is subtracted.
     var hits: Double { summedHits ?? max(0, readCount - max(loads, misses)) }
     /// The sum of each cache's own ``hits``. It is set only if these totals combine several caches.
     var summedHits: Double?
@@ -182,7 +181,7 @@ extension ClusterStatus {
         }
     }
 
-    /// A copy without the hot keys of caches whose keys are secret. Peers on earlier versions still report those keys.
+    /// A copy that omits the hot keys of caches with secret keys. This is needed because peers on earlier versions still report them.
     var withoutSecretKeys: ClusterStatus {
         let secret = Set(reported.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
         var status = self
@@ -190,7 +189,6 @@ extension ClusterStatus {
         return status
     }
 
-    /// The most frequently read keys across all peers.
     var hotKeys: [PeerStatus.HotKey] {
         let total = reported.reduce(0) { $0 + $1.caches.reduce(0) { $0 + Double($1.readCount) } / max(1, $1.window) }
         var sums: [String: PeerStatus.HotKey] = [:]

@@ -90,10 +90,9 @@ package struct PeerStatus: Codable, Sendable {
         package var entries: Int
         package var bytes: Int
         package var evictions: UInt64?
-        /// Whether evictions lose data. This is true if the cache has no loader and either has secret keys or has `ackedBy` above 1.
+        /// Whether evictions lose data. We assume so for a cache without a loader if its keys are secret or its `ackedBy` is above 1.
         package var isIrreplaceable: Bool?
         package var keysAreSecret: Bool?
-        /// The ongoing load failure, if there is one.
         package var failure: LoadFailure?
         package var costs: Costs?
         /// Whether the peer has a loader for this cache, or has run a caller's loader.
@@ -167,7 +166,7 @@ package struct PeerStatus: Codable, Sendable {
         package var cache: String
         /// The key as text, truncated to 64 characters.
         package var key: String
-        /// The key's share of this peer's reads, estimated by sampling. The reads include all of the cache's near-cache hits.
+        /// The fraction of this peer's reads that were for this key, estimated by sampling. Near-cache hits count as reads.
         package var share: Double
         package var readsPerSecond: Double
 
@@ -182,7 +181,6 @@ extension PeerStatus {
     package static let trendMax = 60
     /// The maximum number of caches in a status. More would not fit in a frame.
     package static let cachesMax = 128
-    /// The maximum number of remote regions that a peer can have.
     package static let regionsMax = 16
 
     /// A copy with clamped values, so that sums over a thousand peers and their caches cannot overflow no matter what a peer reports.

@@ -4,7 +4,7 @@
 /// If two peers are more than 10 s apart, one of them adopts the other's time (StoreLayout.md, "Stamps and clocks"). Moving forwards only
 /// expires some entries early. Moving backwards needs a new ID and an empty store, because old stamps would beat new writes.
 package struct ClusterTime: Sendable {
-    /// The maximum difference between the times of two peers that agree.
+    /// Two peers agree on the time if their times differ by at most this much.
     package static let offsetMillisecondsMax: UInt64 = 10_000
     /// A peer that is alone counts as a newcomer for this long after it starts. A newcomer adopts an existing cluster's time at once.
     private static let newcomerMilliseconds: Int64 = 60_000
@@ -12,13 +12,14 @@ package struct ClusterTime: Sendable {
     package static let recentContactNanoseconds: Int64 = 20_000_000_000
     /// The furthest that one frame from another peer can advance this peer's time.
     private static let stepMillisecondsMax: Int64 = 10
-    /// How long another peer must keep disagreeing before an established peer adopts its time. This must exceed `recentContactNanoseconds`,
-    /// because for that long a peer that resumes after a pause still counts the other members as sharing its time.
+    /// How long another peer must keep reporting a different time before an established peer adopts that time. This must exceed
+    /// `recentContactNanoseconds`. A peer that resumes after a pause may have the wrong time, but until that interval has passed, it still
+    /// counts the other members as agreeing with it.
     private static let disagreementMilliseconds: Int64 = 30_000
     /// A disagreement is forgotten after this long without a handshake. Rejected peers reconnect after 5 s.
     private static let disagreementTimeoutMilliseconds: Int64 = 20_000
 
-    /// The result of comparing this time with the one in another peer's hello.
+    /// The result of comparing this peer's time with the time that another peer sent in its handshake (its hello).
     package enum HandshakeResult: Hashable, Sendable {
         /// The times agree, possibly because this peer has moved forwards.
         case accepted
@@ -29,7 +30,7 @@ package struct ClusterTime: Sendable {
     }
 
     private var hybridClock = HybridLogicalClock()
-    /// The offset `clusterTime - monotonicTime`, in milliseconds.
+    /// The milliseconds to add to the monotonic time to get the cluster time.
     package private(set) var offset: Int64
     /// The peer's start time, in monotonic milliseconds.
     private let startedAt: Int64
@@ -67,7 +68,7 @@ package struct ClusterTime: Sendable {
 
     // MARK: Other peers
 
-    /// Returns how many peers share this time, or 0 for a new peer that is alone. If times conflict, the higher weight wins.
+    /// Returns the number of peers that share this peer's time, or 0 for a newcomer. If two peers disagree, the higher weight wins.
     /// - Parameter members: The number of peers seen within ``recentContactNanoseconds``, including this one, or 0 for an observer.
     package func weight(members: Int, at now: Int64) -> Int {
         members == 1 && now / 1_000_000 &- startedAt < Self.newcomerMilliseconds ? 0 : members

@@ -13,10 +13,8 @@ package struct DurationBuckets: Sendable {
     /// The buckets for operations and remote calls. Durations range from 0.1 ms within a data centre to 10 s for a slow load.
     package static let calls = DurationBuckets(
         microseconds: [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 100_000, 500_000, 2_000_000, 10_000_000])
-    /// The buckets for the run time of loaders.
     package static let loads = DurationBuckets(
         microseconds: [5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000])
-    /// The buckets for event-loop delays.
     package static let delays = DurationBuckets(microseconds: [1000, 5000, 20_000, 50_000, 100_000, 200_000, 500_000, 2_000_000])
 
     /// Returns the bucket for a duration in nanoseconds. A linear search is enough, because most durations are in the first buckets.

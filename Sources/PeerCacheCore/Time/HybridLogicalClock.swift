@@ -1,9 +1,9 @@
-/// The clock from which stamps are minted (Kulkarni et al., "Logical Physical Clocks", 2014). A reading packs 48 bits of milliseconds and a
-/// 16-bit counter into one word. Unlike in the paper, a full counter carries into the milliseconds, which preserves the order.
-/// The caller passes in the physical time, which for a peer is its ``ClusterTime``.
+/// The clock that provides the time for stamps (Kulkarni et al., "Logical Physical Clocks", 2014). A reading packs 48 bits of milliseconds
+/// and a 16-bit counter into one word. Unlike in the paper, a full counter carries into the milliseconds, which preserves the order. The
+/// caller passes in the physical time, which for a peer is its ``ClusterTime``.
 @usableFromInline
 package struct HybridLogicalClock: Sendable {
-    /// The highest reading that has been minted or merged so far.
+    /// The highest reading that this clock has produced or has received from another peer.
     package private(set) var last: UInt64 = 0
 
     package init() {}

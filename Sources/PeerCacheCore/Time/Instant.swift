@@ -1,4 +1,4 @@
-/// The current time as a state machine receives it, with monotonic nanoseconds for timers and a hybrid logical clock reading for records.
+/// The current time, as passed to a state machine. Timers use the monotonic time, and records use the hybrid logical clock reading.
 @usableFromInline
 package struct Instant: Hashable, Comparable, Sendable {
     /// The monotonic time since an arbitrary origin.
@@ -11,7 +11,7 @@ package struct Instant: Hashable, Comparable, Sendable {
         self.hlc = hlc
     }
 
-    /// The milliseconds since 1970 of ``hlc``.
+    /// The time of the ``hlc`` reading, in milliseconds since 1970.
     @inlinable package var clusterMilliseconds: UInt64 { HybridLogicalClock.milliseconds(of: hlc) }
 
     package static let zero = Instant(nanoseconds: 0)

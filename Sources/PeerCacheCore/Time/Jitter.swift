@@ -11,7 +11,7 @@ package struct Jitter: Hashable, Sendable {
     /// Creates a jitter from a fraction in units of 1/65,536, which is capped at 65,535.
     package init(scaledFraction: UInt64) { self.scaledFraction = min(scaledFraction, 65_535) }
 
-    /// Returns `ttl` shortened by less than `scaledFraction`. The amount depends on the key's `hash` and on the approximate `clock` of the write.
+    /// Returns `ttl` shortened by a fraction below `scaledFraction`. The key's `hash` and the write's approximate `clock` seed the choice.
     package func shorten(_ ttl: Duration, hash: UInt64, clock: UInt64) -> Duration {
         guard scaledFraction > 0 else { return ttl }
         var random = SplitMix64(seed: hash ^ clock)

@@ -7,7 +7,7 @@ package struct Tick: Hashable, Sendable {
     @inlinable package init(milliseconds: UInt64) { value = UInt32(truncatingIfNeeded: milliseconds >> 6) }
 
     @inlinable package static var milliseconds: UInt64 { 64 }
-    /// The furthest that a tick can be ahead and still compare as later, which is a little over four years.
+    /// The largest distance at which two ticks still compare correctly despite wrap-around. This is a little over four years.
     @inlinable package static var horizon: UInt32 { .max / 2 }
 
     /// Returns the number of ticks from `self` to `other`, which is negative if `other` is earlier.

@@ -13,7 +13,7 @@ package struct IncomingMessage {
     package var key: UnsafeRawBufferPointer { wire.key }
     package var body: UnsafeRawBufferPointer { wire.value }
     package var content: ContentView { ContentView(wire) }
-    /// Whether the response should include the value's tags. Peers running commit a5176cb receive them only on request.
+    /// Whether the response should include the value's tags. Legacy peers (commit a5176cb) get tags only if they ask for them.
     package var wantsTags: Bool { wire.flags.contains(.tags) || reply.acceptsTags }
     /// How long the sender waits, in nanoseconds, or nil if it has set no limit.
     package var timeout: Int64? { wire.deadlineMilliseconds == 0 ? nil : Int64(wire.deadlineMilliseconds) * 1_000_000 }
@@ -24,7 +24,8 @@ package struct IncomingMessage {
 }
 
 /// A copy of an ``IncomingMessage`` that can be answered later.
-package struct DeferredMessage: @unchecked Sendable {  // `message` is immutable, and its pointers are replaced before they are read
+// This is safe because `message` is immutable, and its dangling pointers are replaced before anything reads them.
+package struct DeferredMessage: @unchecked Sendable {
     private let message: IncomingMessage
     private let key: [UInt8], value: [UInt8], tags: [UInt8]
 
@@ -32,7 +33,7 @@ package struct DeferredMessage: @unchecked Sendable {  // `message` is immutable
         (self.message, key, value, tags) = (message, Array(message.key), Array(message.body), Array(message.wire.tags))
     }
 
-    /// Calls `body` with the message. The name of its cache is empty.
+    /// Calls `body` with the copied message. The cache name was not copied, so it is empty.
     package func withMessage(_ body: (IncomingMessage) -> Void) {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in

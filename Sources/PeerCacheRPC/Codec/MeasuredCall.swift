@@ -143,7 +143,7 @@ extension Span {
 }
 
 extension ResponseStatus {
-    /// Whether the status marks a span as failed. Ordinary results and redirects do not.
+    /// Whether the status marks a span as failed. Ordinary results and redirects are not failures.
     fileprivate var isFailure: Bool {
         switch self {
         case .ok, .absent, .load, .held, .removed, .superseded, .forgotten, .notOwner, .notHolder, .noLoader, .abstained, .overtaken: false

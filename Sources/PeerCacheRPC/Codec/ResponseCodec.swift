@@ -50,7 +50,8 @@ package struct Reply: Sendable {
     package let id: UInt64
     package let connection: PeerConnection
 
-    /// Whether tags may be sent unrequested. A peer running commit a5176cb reports a miss if the tags do not fit its legacy format.
+    /// Whether the requester can handle tags that it did not ask for. A legacy peer (commit a5176cb) cannot, because it treats the response
+    /// as a miss if the tags do not fit its older format.
     package var acceptsTags: Bool { !connection.record.hasLegacyTags }
 
     package func reject(_ status: ResponseStatus) { send(.rejected(status)) }
@@ -74,7 +75,7 @@ package struct Reply: Sendable {
         case .noLoader(let miss): wire.miss = miss
         case .load(let lease, let old, let miss):
             if let old { put(old) }
-            // The receiver detects an included old value by its TTL field, so set that field even if the value never expires.
+            // The receiver uses the TTL field to tell whether an old value is included, so set it even if the value never expires.
             (wire.lease, wire.miss, wire.ttlMilliseconds) = (lease, miss, old.map { $0.ttlMilliseconds ?? .max - 1 })
         case .inspected(.stored(let stamp, let ttl)): (wire.stamp, wire.ttlMilliseconds) = (stamp, ttl)
         case .inspected(.missing(let miss, let age, let removal)): (wire.miss, wire.ttlMilliseconds, wire.stamp) = (miss, age, removal)
@@ -112,7 +113,7 @@ package struct Reply: Sendable {
         }
     }
 
-    /// Sends `value` or `values` straight from borrowed memory, so that a hit needs no copy. The bytes must fit one frame.
+    /// Sends a `value` or `values` response directly from borrowed memory, so that a hit needs no copy. The bytes must fit in one frame.
     package func send(
         borrowed value: UnsafeRawBufferPointer, tags: UnsafeRawBufferPointer = .empty, stamp: Stamp = .zero,
         ttlMilliseconds: UInt64? = nil, nearNumber: UInt64

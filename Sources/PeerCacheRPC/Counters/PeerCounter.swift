@@ -4,7 +4,8 @@ package enum PeerCounter: Int, CaseIterable, Sendable {
     case peerRequests, peerErrors
     /// Writes sent to replicas, and writes dropped because the queue was full or there was no connection.
     case copiesSent, copiesDropped
-    /// Near-cache invalidations sent and received, gaps detected in them, and keys invalidated because the sharer directory was full.
+    /// Near-cache invalidations that were sent, received, or detected as missing. `sharersDisplaced` counts the keys that were invalidated
+    /// because the owner had no room left to track which peers keep them in a near cache.
     case invalidationsSent, invalidationsReceived, invalidationGaps, sharersDisplaced
     /// Acknowledged writes that did not fit in the journal, and journal entries that were replayed to a new owner.
     case journalOverflows, journalReplays
@@ -12,7 +13,7 @@ package enum PeerCounter: Int, CaseIterable, Sendable {
     case clockSkew
     /// Buckets that anti-entropy has repaired, and the entries sent to other replicas during those repairs.
     case bucketsRepaired, entriesShipped
-    /// Reads that were forwarded to another replica and answered there while their slot was being taken over.
+    /// Reads that another replica answered while this peer was still taking over the key's slot.
     case warmHits
     /// Bytes received in transfer batches.
     case bytesPulled

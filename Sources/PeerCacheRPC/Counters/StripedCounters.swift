@@ -1,6 +1,6 @@
 internal import CThreadNumber
 
-/// A set of counters for hot paths. To avoid contention on cache lines, each thread adds to its own stripe, and a read sums all stripes.
+/// Counters for hot paths. To avoid contention on cache lines, each thread adds to its own copy (a stripe), and a read sums all copies.
 @usableFromInline
 package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>: Sendable where Name.RawValue == Int {
     @usableFromInline

@@ -1,4 +1,4 @@
-/// A set of duration histograms, one for each case of `Series`. They are striped so that threads do not contend for a cache line.
+/// One duration histogram for each case of `Series`. Threads add to separate copies (stripes), so they do not contend for cache lines.
 package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Sendable>: Sendable where Series.RawValue == Int {
     package let buckets: DurationBuckets
     private let storage: StripedCounters<Series>.Storage

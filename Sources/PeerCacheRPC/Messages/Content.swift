@@ -1,12 +1,11 @@
 /// The payload of a write, which replaces the key's stored entry.
 package enum Content: Sendable {
     case value(ByteBuffer, ttl: Duration?, isFill: Bool, tags: ValueTags = .empty)
-    /// A removal. In a versioned cache, `version` is the removal's source version. With `nil`, it supersedes any stored version.
+    /// A removal. In a versioned cache, `version` is the data source's version for the removal. `nil` removes a value of any version.
     case tombstone(version: UInt64? = nil)
     /// The loader found no value.
     case absence(ttl: Duration)
 
-    /// Copies borrowed content.
     package init(_ view: ContentView) {
         switch view {
         case .value(let bytes, let ttl, let kind, let tags):
@@ -71,7 +70,7 @@ package struct FoundValue: Sendable {
     package var source: ValueSource
     /// Whether the value may be put in the near cache.
     package var isCacheable = true
-    /// The value's tags. A peer running commit a5176cb does not report them for a value that it has just loaded.
+    /// The value's tags. A legacy peer (commit a5176cb) omits the tags of a value that it has just loaded.
     package var tags = ValueTags.empty
 
     package init(

@@ -8,7 +8,7 @@ package enum Request: Sendable {
     /// Reads a key at its owner, which loads it if necessary. Returns `value`, `absent`, `noLoader` or `load`.
     /// - Parameter known: In a strict cache, the latest stamp that the voters have reported.
     case get(loadedBy: Loader, known: Stamp = .zero, usesNear: Bool = false)
-    /// Reads the ``WireKeys`` of the body at their owner. Returns `values`.
+    /// Reads several keys at their owner. The body lists them as ``WireKeys``. Returns `values`.
     case getMany(usesNear: Bool)
     /// Reads a key at a replica because the owner is unresponsive. Returns `value` or `absent`.
     case getFromReplica(allowsExpired: Bool)
@@ -16,23 +16,24 @@ package enum Request: Sendable {
     case fetch(allowsExpired: Bool, onlyIfSmall: Bool)
     /// Asks the owner of a key in a strict cache to reload it. There is no response.
     case refresh(above: Stamp)
-    /// Reports the result of a caller's load. The content is the value or the error's description. Returns `ok`, or a stale `value`.
+    /// Tells the owner the result of a load that the caller ran under a lease. The content is the loaded value, or the error's description
+    /// if the load failed. Returns `ok`, or a stale `value`.
     case endLease(UInt64, replacing: Stamp, LeaseOutcome)
     /// Returns the metadata of a key as `inspected`.
     case inspect
-    /// Lists keys. The body and the response's `body` are a ``WireListing``.
+    /// Lists keys. Both the request and the response carry a ``WireListing`` in their body.
     case listKeys(placement: UInt64)
 
     // MARK: Writes
 
-    /// Stores the content at the key's owner, which mints its stamp. Returns `written` or `superseded`.
-    /// - Parameter fence: The time at which the caller's last unanswered write began.
+    /// Stores the content at the key's owner, which gives the write its stamp. Returns `written` or `superseded`.
+    /// - Parameter fence: When the caller's last unanswered write began. The owner refuses delayed writes that began at or before then.
     case write(start: Stamp, fence: Stamp, usesNear: Bool)
     /// Writes the ``WirePairs`` of the body. Returns `writtenMany`.
     case writeMany(start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool)
-    /// Removes a key if it is older than a write that its previous owner has acknowledged. Returns `written`.
+    /// Removes a key whose entry is older than the stamp of a write that the key's previous owner acknowledged. Returns `written`.
     case removeOlder(than: Stamp)
-    /// Reads a key without loading it, usually to update it. Returns `readForUpdate`.
+    /// Reads a key without loading it, usually to update it. Returns `versionedValue`.
     case readForUpdate(isReadOnly: Bool, wantsUpdateLock: Bool)
     /// Stores the content if the key's latest stamp is still `expected`. Returns `written` or `superseded`.
     case compareAndSet(start: Stamp, expected: Stamp, updateLock: UInt64, preserving: UpdateAction.PreservedAttributes)
@@ -42,7 +43,7 @@ package enum Request: Sendable {
     case clear(upTo: Stamp, RemovalScope)
     /// Applies the ``WireTagRemovals`` of the body. Returns `ok`.
     case removeTags(RemovalScope)
-    /// Removes tags in the form that peers of commit a5176cb use. Returns `ok`.
+    /// Removes tags, using the older format that legacy peers (commit a5176cb) understand. Returns `ok`.
     case removeLegacyTags(ValueTags, upTo: Stamp, RemovalScope)
 
     // MARK: Replication
@@ -55,9 +56,10 @@ package enum Request: Sendable {
     case readClock
     /// Renews the sender's ``OwnershipLease``. Returns `ok`.
     case renewLease
-    /// Requests a slot report, or reports missed writes. ``PayloadEncoder`` encodes the bodies of `slotReport`, `pull` and `compare`.
+    /// Asks for the receiver's slot report, or tells the receiver that it has missed writes. ``PayloadEncoder`` encodes the body of this
+    /// request, and the bodies of `pull` and `compare`.
     case slotReport(placement: UInt64)
-    /// Requests a transfer batch. A takeover receives only slots of primary-backup caches, and only if the placements match.
+    /// Requests a batch of entries. For a takeover, both peers must have the same placement, and only primary-backup caches are sent.
     case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: UInt64 = 0, placement: UInt64 = 0)
     /// Compares bucket digests, and returns the buckets that differ.
     case compare
@@ -70,7 +72,7 @@ package enum Request: Sendable {
     case status
     /// Sends the stamp of the sender's `Everywhere` value for comparison. Returns `everywhere`.
     case compareEverywhere(Stamp, placement: UInt64)
-    /// Reads a voter's state for a key. Returns `value` or `vote`. The scheme is `nil` if the sender sent an invalid one.
+    /// Reads a voter's state for a key. Returns `value` or `vote`. The quorum sizes are `nil` if the sender sent invalid ones.
     case quorumRead(QuorumSizes?, placement: UInt64, value: WantedValue)
     /// Stores the content at a voter. Returns `applied`.
     case quorumStore(QuorumSizes?, placement: UInt64, Stamp)
@@ -82,18 +84,19 @@ package enum Request: Sendable {
     case unlock(token: UInt64)
     /// Returns `ok` if none of the ``WireKeys`` of the body is locked for writing or has been written since the stamp.
     case validate(since: Stamp)
-    /// Reports a write in another region. The receiver removes the key unless its value matches `digest`. If `expected` is nonzero, the
-    /// receiver stores the content instead, provided that the key still has that stamp. Returns `invalidated`.
+    /// Tells a key's owner that another region has written the key. The owner removes its value unless that value matches `digest`. A
+    /// nonzero `expected` asks the owner to store the content instead, if the key still has that stamp. Returns `invalidated`.
     case invalidateFromRegion(digest: UInt64, expected: Stamp)
     /// Drops the entries of the ``BucketSet`` in the body, because another region may have written them. Returns `ok`.
     case invalidateBuckets(placement: UInt64)
-    /// Passes on a leaving peer's pending ``BucketSet`` invalidations for a region. The cache name field holds the region. Returns `ok`.
+    /// A leaving peer sends this to hand off the buckets (a ``BucketSet``) that it has not yet invalidated in another region. The region's
+    /// name is sent in place of the cache name. Returns `ok`.
     case handOffDirtyBuckets
 
     /// Specifies which side runs the loader if the key is missing.
     package enum Loader: Sendable { case owner, callerIfOwnerCannot, caller }
 
-    /// The outcome of a load that ran at a caller. An `unstored` result is only passed to the waiting readers.
+    /// The outcome of a load that the caller ran. `unstored` means that the waiting readers get the result, but it is not cached.
     package enum LeaseOutcome: Sendable { case loaded, unstored, failed, tooLarge, abandoned }
 
     package enum WantedValue: Sendable { case none, ifSmall, always }
@@ -101,7 +104,7 @@ package enum Request: Sendable {
 
 /// The parameters shared by removals that are sent to all members, such as `removeAll` and tag removals.
 package struct RemovalScope: Sendable {
-    /// The removal is acknowledged only under this placement. Zero accepts any.
+    /// The receiver acknowledges the removal only if its placement has this digest. Zero accepts any placement.
     package let placement: UInt64
     /// Whether the removal came from another region. That region notifies the remaining regions itself.
     package let isFromRegion: Bool

@@ -1,7 +1,7 @@
 /// The typed response to a ``Request``. `ResponseCodec.swift` maps the cases to the wire format.
 ///
-/// `nearNumber` is the sequence number of the owner's last invalidation before the response. If it is zero, the caller must not put the
-/// value in its near cache. `miss` is the reason why the key was not stored when the request arrived.
+/// `nearNumber` is the sequence number of the last near-cache invalidation that the owner sent before this response. Zero means that the
+/// caller must not put the value in its near cache. `miss` explains why the key had no stored value when the request arrived.
 package enum Response: Sendable {
     case ok
     case body(ByteBuffer)
@@ -12,30 +12,30 @@ package enum Response: Sendable {
     case absent(known: Stamp = .zero, miss: WireMiss? = nil)
     /// The key is not stored and the receiver cannot load it, or the receiver does not know the cache.
     case noLoader(miss: WireMiss? = nil)
-    /// The caller has been granted the load lease. It must load the key and then send `endLease`.
+    /// The caller has been granted the lease, which is the right to load the key. It must run its loader and then send `endLease`.
     case load(lease: UInt64, replacing: FoundValue?, miss: WireMiss?)
     case inspected(Inspection)
     case versionedValue(VersionedValue)
     case written(Stamp, nearNumber: UInt64 = 0)
     /// The write was ignored because the stored entry has a higher source version.
     case superseded(Stamp)
-    /// `skipped` has one byte for each pair, which is 1 if the pair has to be written separately.
+    /// The result of a `writeMany`. `skipped` has one byte per key, which is 1 if the caller must write that key separately.
     case writtenMany(skipped: ByteBuffer, firstStamp: Stamp)
-    /// The result of applying an already stamped write at a replica or voter.
+    /// The result of storing a write at a replica or voter. The write already had its stamp when it arrived.
     case applied(ResponseStatus, Stamp = .zero)
-    /// All writes of the receiver up to this clock reading have been replicated.
+    /// The responding peer has replicated all of its writes up to this clock reading.
     case clock(replicatedThrough: UInt64)
     case vote(QuorumRead.Response)
     /// - Parameter mayConflict: Whether the key may also have been written in the receiver's region.
     case invalidated(known: Stamp, mayConflict: Bool)
-    /// The receiver's `Everywhere` value. The bytes are empty unless it is newer than the sender's.
+    /// The responding peer's `Everywhere` value. The bytes are included only if this value is newer than the requester's.
     case everywhere(ByteBuffer, Stamp, schema: UInt64)
 
     /// The receiver does not serve the key, or its placement differs from the sender's.
     case notOwner(placement: UInt64)
     case loadFailed(String = "")
     case timedOut(String = "")
-    /// Any other reason for which the request was not carried out.
+    /// The request was not carried out, for a reason that has no case of its own.
     case rejected(ResponseStatus)
     /// No response has arrived. This case is never sent.
     case unanswered(PeerCallError)
@@ -68,19 +68,21 @@ package enum Inspection: Sendable {
     case missing(WireMiss?, millisecondsAgo: UInt64?, removal: Stamp)
 }
 
-/// A key's value and stamp as read by its owner at the start of an update. Any later write raises the stamp, which reveals a conflict.
+/// A key's value and stamp, which the owner reads at the start of an update. If the stamp has changed by the time the update writes its
+/// result, another write came in between.
 package struct VersionedValue: Sendable {
     /// The value, or `nil` if it is missing or has expired.
     package var found: FoundValue?
     package var latestKnownStamp: Stamp
-    /// The caller's update lock in the owner's ``UpdateQueue``, or 0 if it has none.
+    /// The token of the caller's update lock in the owner's ``UpdateQueue``, or 0 if the caller holds no lock.
     package var updateLock: UInt64 = 0
 
     package init(found: FoundValue?, latestKnownStamp: Stamp, updateLock: UInt64 = 0) {
         (self.found, self.latestKnownStamp, self.updateLock) = (found, latestKnownStamp, updateLock)
     }
 
-    /// The expected stamp for a write that overwrites any value under a lock. It matches no key, so the write fails if the lock is lost.
+    /// A placeholder for the expected stamp of a write that relies on a lock and may overwrite any value. No key ever has this stamp, so if
+    /// the lock is lost, the stamp comparison fails and the write is rejected.
     package static let overwriteStamp = Stamp(clock: .max, origin: .max)
 
     /// Whether the write overwrites any value. Such a write is propagated to other regions, like a `set`.

@@ -21,7 +21,7 @@ struct AtomicCommand: Sendable {
     var isReadOnly = false
     /// Whether the body reads the values. This is false if it only needs to know which keys exist.
     var needsValues = true
-    /// The databases in which the body only performs reads and plain writes such as `SET`. Only these databases may be strict caches.
+    /// The databases in which the body only reads or does plain writes such as `SET`. A strict cache is allowed only if it is in this set.
     var plainDatabases: Set<Int> = []
     /// Whether the body only performs plain writes such as `SET`, and therefore does not depend on the current state of its keys.
     var onlyOverwrites = false

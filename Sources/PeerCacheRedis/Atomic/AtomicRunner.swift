@@ -76,8 +76,9 @@ struct AtomicRunner {
     private func runLocked(_ keys: Set<DatabaseKey>, since start: Int64) async throws -> Reply {
         let groups = Dictionary(grouping: keys, by: \.database)
         for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
-        // Ports may number their databases differently, so locks are ordered by cache name. Strict caches are locked first, because a
-        // strict cache may wait for a placement change, and a placement change waits for the locks held in other caches.
+        // To avoid deadlocks, every port must lock caches in the same order. Sort by name, because ports may number their databases
+        // differently. Strict caches come first, because locking one may wait for a placement change. That change in turn waits for the
+        // locks in other caches, so the command must not hold any of those yet.
         func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
         let ordered = groups.sorted { rank($0.key) < rank($1.key) }
         let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
@@ -132,8 +133,9 @@ struct AtomicRunner {
 
     /// Writes all keys, even if one of the writes fails, and returns the first error.
     ///
-    /// Keys of strict caches and keys whose lock was lost are written last. Their writes may wait for a placement change, which waits for
-    /// the other keys' locks. If they went first, they could use up the concurrency limit and keep the other keys locked.
+    /// Keys of strict caches and keys whose lock was lost are written last, because these writes may wait for a placement change. The
+    /// change waits until the other keys are unlocked. If the waiting writes went first, they could use up the concurrency limit, and the
+    /// other keys would never get their turn to be written and unlocked.
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
         let strict = keys.filter { server.store($0.database).isStrict }, lost = Lock<[DatabaseKey]>([])
         let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in
@@ -168,7 +170,7 @@ struct AtomicRunner {
     /// Runs the command during a rolling deploy in which some owners do not support locks. Each key changes atomically, but the keys change
     /// one at a time. If a key has been written since it was read, the body runs again with the new value.
     private func runKeyByKey(_ keys: [DatabaseKey]) async throws -> Reply {
-        // Keys are taken from the end of the list. Watched keys are written first, to detect a conflict before other keys have changed.
+        // Write the watched keys first, so that a conflict is found before other keys change. The loop takes keys from the end.
         let watched = Set(command.watched?.keys ?? [])
         let order: [DatabaseKey] = keys.filter { !watched.contains($0) } + keys.filter { watched.contains($0) }
         var states: [DatabaseKey: KeyState] = [:]
@@ -189,7 +191,7 @@ struct AtomicRunner {
                     return (outcome.space.change(of: key), ())
                 }
             } catch _ where !written.isEmpty {
-                // A nil or `TRYAGAIN` reply would make the client repeat the writes that have already been applied.
+                // Some keys are already written. Do not reply with nil or `TRYAGAIN`, because the client would retry and write them twice.
                 return .error("ERR the command may have written only some of its keys: one of them was changed or became unavailable")
             }
             if outcome.space.change(of: key) != .keep { written.insert(key) }

@@ -6,7 +6,7 @@ struct Transaction: Sendable {
     private static let bytesMax = 32 << 20
     /// The total time limit for a transaction's scripts. Once the limit is exceeded, the transaction aborts before the next script.
     private static let scriptNanosecondsMax: Int64 = 1_000_000_000
-    /// The number of keys per request when keys are read in advance to run their loaders.
+    /// The number of keys that `preload` reads per request.
     private static let preloadCount = 64
 
     /// The state of the session before `MULTI`.
@@ -66,7 +66,8 @@ struct Transaction: Sendable {
     /// Runs the commands that use keys. Returns a list of their replies, or the reply to `EXEC` if the transaction failed.
     private func runKeyCommands(_ server: RedisServer) async -> Reply {
         let steps = steps, isPlain = watched == nil && !parts.contains(where: \.isAtomic)
-        // Steps that share one key run as one atomic change without a lock. In a strict cache, they must be all reads or a single step.
+        // If all steps use the same key, they can run as one atomic change, so no lock is needed. A strict cache allows this only if there
+        // is a single step or if all steps are reads.
         if isPlain, steps.allSatisfy({ $0.key == steps[0].key }),
             steps.count <= 1 || steps.allSatisfy(\.operation.isRead) || !server.store(steps[0].key.database).isStrict
         {
@@ -103,7 +104,7 @@ struct Transaction: Sendable {
         return .list(replies.items)
     }
 
-    /// Reads the keys that the transaction does not write, so that missing keys are loaded. Locking a key does not run the loader.
+    /// Runs the loader for any missing keys that the transaction only reads. This is needed because locking a key does not load it.
     private func preload(_ steps: [(key: DatabaseKey, operation: KeyOperation)], _ server: RedisServer) async {
         let written = steps.filter { !$0.operation.isRead }.map(\.key)
         let read = Set(steps.map(\.key)).subtracting(written).filter { $0.bytes.count <= server.limits.keyBytesMax }

@@ -53,7 +53,7 @@ final class Command: Sendable {
     /// A human-readable description for the manual and for clients that display help.
     let summary: String
     let action: Action
-    /// Whether the command overwrites the old value. If so, an oversized argument removes the old value.
+    /// Whether the command overwrites the key's value. If such a command fails because an argument is too large, the old value is removed.
     let overwritesValue: Bool
 
     init(
@@ -88,7 +88,7 @@ struct CommandTable: Sendable {
             + Command.scripting + Command.transactions)
 
     let commands: [Command]
-    /// A hash table with linear probing. Each element is `index + 1` for the command at `commands[index]`, or 0 if unused.
+    /// A hash table with linear probing. Each element is a position in `commands` plus one, so that 0 can mark an empty bucket.
     private var buckets = [UInt8](repeating: 0, count: 256)
 
     private init(_ commands: [Command]) {

@@ -54,7 +54,7 @@ struct Glob: Sendable {
         if case .any? = parts.first, parts.count == 1 { matchesAll = true }
     }
 
-    /// The most comparisons allowed for matching a pattern against one collection, whose members may be long or numerous.
+    /// The maximum number of comparisons for matching a pattern against a collection, which may have very many or very long members.
     static let stepsMax = 1 << 26
 
     func matches(_ key: [UInt8]) -> Bool {

@@ -81,7 +81,6 @@ extension Command {
         }
     }
 
-    /// This command's entry in the reply to `COMMAND`.
     private var infoReply: Reply {
         .list([
             .string(name.lowercased()), .integer(Int64(arity)), .list(flags.map { .status($0.rawValue) }), .integer(Int64(keys.first)),

@@ -11,7 +11,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// The upper bound for `window`, the number of commands that a client may have in flight. Large replies shrink `window`.
     private static let inFlightMax = 128
     private static let largeReplyBytes = 64 << 10
-    /// No new command starts while the client's in-flight commands, or its queued replies, amount to this many bytes.
+    /// No new command starts while the client has this many bytes of commands in flight, or this many bytes of queued replies.
     private static let bytesMax = 1 << 20
     /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
     private static let flushThreshold = 64 << 10

@@ -50,7 +50,6 @@ final class RedisServer: Sendable {
 
     var hasPassword: Bool { password != nil }
 
-    /// The counters shown on the admin page.
     var counters: RedisPortCounters {
         RedisPortCounters(
             clients: connections.load(ordering: .relaxed), clientsMax: limits.connectionsMax, commands: commands.load(ordering: .relaxed),
@@ -75,7 +74,7 @@ final class RedisServer: Sendable {
         }
     }
 
-    /// Accepts the password with or without its byte-order mark, because a password file may start with a mark that clients do not send.
+    /// Checks the password, ignoring a leading byte-order mark. A password file may start with such a mark, but clients do not send it.
     private static func matches(_ attempt: [UInt8], _ password: [UInt8]) -> Bool {
         isEqual(attempt, password) || (password.starts(with: "\u{FEFF}".utf8) && isEqual(attempt, Array(password.dropFirst(3))))
     }

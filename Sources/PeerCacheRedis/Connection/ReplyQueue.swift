@@ -22,7 +22,7 @@ struct ReplyQueue {
     private var entries = CircularBuffer<Entry>()
     /// The sequence number of the first entry.
     private var first = 0
-    /// The number of in-flight readers of each key hash, or -1 if a write is in flight.
+    /// Maps each key hash to the number of reads in flight, or to -1 if a write is in flight.
     private var inFlightByKey: [Int: Int] = [:]
     private var running = 0
     private var runningAllKeys = 0
@@ -81,7 +81,7 @@ struct ReplyQueue {
 }
 
 extension Reply {
-    /// The size limit for a reply. Replies are built in one buffer, and a short command can request a large value thousands of times.
+    /// The size limit for a reply. Without it, a short command that names a large value thousands of times would need a huge buffer.
     static let bytesMax = 64 << 20
     static let tooLong = Reply.error("ERR the reply would exceed \(bytesMax) bytes. Request less data at a time")
 

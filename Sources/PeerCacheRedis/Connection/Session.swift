@@ -12,7 +12,6 @@ struct Session: Sendable {
     var database = 0
     /// Whether the client has sent the password. This is always true if the port has no password.
     var isAuthenticated: Bool
-    /// The transaction that `MULTI` opened, if any.
     var transaction: Transaction?
     var watched: WatchedKeys?
 
@@ -22,8 +21,8 @@ struct Session: Sendable {
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"
     }
 
-    /// The session properties that `SELECT` and `CLIENT` change as soon as a transaction queues them. The properties are restored if the
-    /// transaction does not run.
+    /// A saved copy of the session properties that `SELECT` and `CLIENT` change. Inside `MULTI`, these commands take effect as soon as they
+    /// are queued, so the properties must be restored if the transaction does not run.
     struct Checkpoint: Sendable, Equatable {
         let database: Int
         let name: String
@@ -59,7 +58,6 @@ enum Work: Sendable {
 }
 
 extension Session {
-    /// Interprets a command in the context of this session and returns the work to perform.
     mutating func interpret(_ arguments: Arguments, _ server: RedisServer) -> Work {
         if let problem = arguments.discardReason { return refuse(CommandError(problem)) }
         guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
@@ -102,7 +100,7 @@ extension Session {
         // The command is interpreted now, so that a `SELECT` applies to the rest of the transaction.
         transaction = nil
         let watchedBefore = watched, work = work(of: command, arguments, server)
-        // Undo the effect of a queued `UNWATCH`. It belongs to the transaction, so it runs only after `EXEC` has checked the watched keys.
+        // If the command was `UNWATCH`, undo it. A queued `UNWATCH` must not stop `EXEC` from checking the watched keys.
         watched = watchedBefore
         var bytes = arguments.bytes.readableBytes
         // An immediate reply has already been built and stays in memory, so it counts towards the transaction's size.

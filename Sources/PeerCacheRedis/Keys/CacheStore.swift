@@ -8,7 +8,7 @@ internal import Synchronization
 final class CacheStore: KeyStore {
     private let cache: ByteCache
     private let expiry: ExpiryPolicy
-    /// Whether a load has failed. A failed load is the only evidence of a loader that is registered on another peer.
+    /// Whether a load has failed. If the loader is registered only on another peer, a failure is the only way to learn that it exists.
     private let hasLoadFailed = Atomic(false)
 
     init(cache: ByteCache) {

@@ -21,13 +21,14 @@ final class ChangeQueue: Sendable {
         case lead([PendingChange])
     }
 
-    /// Identifies a queue of updates. A batch runs on the thread of its first caller, so scripts are batched only with other scripts.
+    /// Identifies a queue of updates. Scripts have a separate queue for each key, because they must run on the script threads, and a batch
+    /// runs entirely on the thread of its first caller.
     private struct QueueKey: Hashable {
         let key: [UInt8]
         let isScript: Bool
     }
 
-    /// The queued updates of each lane. A lane has an entry, possibly empty, while one of its batches is in progress.
+    /// The updates that are waiting in each queue. While a batch is in progress, its queue has an entry here, even if nothing is waiting.
     private let waiting = Lock<[QueueKey: [PendingChange]]>([:])
     private static let batchSizeMax = 256
     /// The time limit for running a batch, because scripts can be slow. Updates that have not started in time move to the next batch.

@@ -8,7 +8,8 @@ enum CollectionType: String, CaseIterable {
     case set = "PeerCacheSet01"
     case zset = "PeerCacheZset1"
 
-    /// Whether the existing elements survive an oversized write. A hash is cached as a whole, so it is removed, as a string would be.
+    /// Whether the old elements are kept if a write makes the collection too large. A hash is removed instead, like a string, because
+    /// clients use a hash as a single cached value.
     var keepsElementsOnOverflow: Bool { self != .hash }
 
     /// The type marker. No UTF-8 text starts with these bytes, and other values are very unlikely to.

@@ -8,13 +8,14 @@ internal import PeerCacheStore
 /// **No key expires early.** The cache rounds an expiry down to a 64 ms tick, so one tick is added to each stored TTL and subtracted from
 /// each reported TTL.
 ///
-/// **The default TTL does not count as an expiry** for `EXPIRE` with `NX`, `XX`, `GT` or `LT`. Entries have no flag for the default TTL, so
-/// it is recognised by the entry's lifetime, the time from its write to its expiry. All values with the default TTL get the same lifetime,
-/// slightly above the configured TTL. If an explicit expiry happens to give a similar lifetime, the value is tagged as explicit. Tagging
-/// the values with the default TTL would be simpler, but tagged values are neither batched nor written to the tier.
+/// **The default TTL does not count as an expiry** for `EXPIRE` with `NX`, `XX`, `GT` or `LT`. We therefore need to know whether an entry
+/// has the default TTL, but entries have no flag for that. Instead, we look at the entry's lifetime, the time from its write to its expiry.
+/// All values with the default TTL get the same lifetime, slightly above the configured TTL. If a client happens to ask for a similar
+/// lifetime, its value gets a tag that marks the TTL as explicit. It would be simpler to tag all values that have the default TTL, but
+/// tagged values cannot be batched or written to the tier.
 struct ExpiryPolicy: Sendable {
     private static let tick = Duration.milliseconds(Tick.milliseconds)
-    /// The longest time that a request or reply can be in flight. The caller can overestimate an entry's lifetime by this much.
+    /// The longest time that a request or reply can be in flight. A lifetime that is computed from a reply can be too long by this much.
     private static let delayMax = Duration.seconds(3)
     private static let explicitTag = ValueTags([HashedTag(rawValue: 0x6578_706C_6963_6974)])
 
@@ -61,8 +62,8 @@ struct ExpiryPolicy: Sendable {
         case .replace(let value):
             if hasDefaultTTL { return .store(value, ttl: stored(nil).ttl) }
             guard defaultTTL != nil, let entry, let remaining = entry.ttl else { return .replace(value) }
-            // The rewritten value's lifetime is only the remaining TTL. Tag the value as explicit if and only if that lifetime could be
-            // mistaken for the default TTL.
+            // A lifetime counts from the last write, so the rewrite shortens it to the remaining TTL. Add the explicit tag if the new
+            // lifetime looks like the default TTL, and remove the tag otherwise.
             if resemblesDefault(remaining) {
                 return entry.tags.isEmpty ? .store(value, ttl: remaining, tags: Self.explicitTag) : .replace(value)
             }

@@ -6,7 +6,7 @@ struct HashValue: Sendable {
     /// The fields in insertion order.
     private(set) var fields: [(name: ByteBuffer, value: ByteBuffer)] = []
     private(set) var isChanged = false
-    /// Maps each name to its position in `fields`. Only ``buildIndex()`` builds the map, because a linear search is cheaper for a few lookups.
+    /// Maps each name to its position in `fields`. It is empty until ``buildIndex()`` runs, because a few linear searches are cheaper.
     private var indexByName: [ByteBuffer: Int] = [:]
 
     /// Decodes a stored value. A missing value produces an empty collection.
@@ -42,7 +42,6 @@ struct HashValue: Sendable {
         return true
     }
 
-    /// Removes the named fields and returns how many of them existed.
     mutating func remove(_ names: Set<ByteBuffer>) -> Int {
         let rest = fields.filter { !names.contains($0.name) }, removed = fields.count - rest.count
         if removed == 0 { return 0 }

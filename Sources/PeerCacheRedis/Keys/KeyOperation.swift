@@ -28,7 +28,6 @@ struct KeyState {
     /// The TTL that a client has set explicitly. This is nil if the key has the database's default TTL.
     var explicitTTL: Duration? { hasDefaultTTL ? nil : ttl }
 
-    /// The change to write to the cache after all operations have run.
     var change: KeyChange {
         guard isChanged else { return .keep }
         guard let value else { return .remove }
@@ -86,7 +85,8 @@ struct KeyState {
         (hasDefaultTTL, isPersistent) = (false, false)
     }
 
-    /// Removes the key and throws if the new value is too large. Otherwise a program that ignores the error would read the old value.
+    /// If the new value is too large, removes the key and throws. The removal keeps a client that ignores the error from reading stale
+    /// data.
     fileprivate mutating func checkLength() throws(CommandError) {
         guard isChanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
         remove()
@@ -189,7 +189,7 @@ struct KeyPlan: Sendable {
     func combine(_ replies: [Reply]) -> Reply {
         switch combination {
         case .single: return (replies.first ?? .null).limited
-        // Return an error on its own, because clients would mistake an error inside a list for a value.
+        // If a step failed, reply with just that error, because clients would mistake an error inside a list for a value.
         case .list: return replies.first(where: \.isError) ?? Reply.list(replies).limited
         case .ok: return replies.first(where: \.isError) ?? .ok
         case .sum:

@@ -20,7 +20,6 @@ struct KeyRunner: Sendable {
         var startStamp = Stamp.zero
     }
 
-    /// The maximum number of keys that are updated concurrently.
     private static let concurrentChangesMax = 64
     /// The number of keys in the first batch of a read, when the size of the values is still unknown.
     private static let initialReadBatchSize = 256
@@ -109,15 +108,15 @@ struct KeyRunner: Sendable {
         return await store.withReadDeadline(keyCount: plan.steps.count) { await readSnapshot(plan, progress) }
     }
 
-    /// Reads several keys without locks, and reads them again under locks if any key was written in the meantime. A strict cache always
-    /// needs the locked read, so there the unlocked read serves only to load missing keys.
+    /// Reads several keys as one consistent snapshot. It first reads them without locks. If any key was written during that read, it reads
+    /// them again under locks. A strict cache always needs the locks, so its first read only serves to load missing keys.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
         let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.failedReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
-        // The lock timeout normally starts now. If an owner did not answer a read, locking will probably fail too, so the time spent
-        // reading counts towards the timeout.
+        // The lock timeout normally starts now. But if an owner did not answer the read, it probably will not answer the lock request
+        // either, so count the time that has already been spent waiting.
         let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.startStamp) else { return reply }
         do {
@@ -184,7 +183,7 @@ struct KeyRunner: Sendable {
                 if case .store(let value, _) = step.operation { (step.key, value) } else { (step.key, ByteBuffer()) }
             }
             return await store.setEach(values, ttl: ttl).map { $0.map { .error(CommandError($0).text) } ?? .ok }
-        // With a loader, read key by key from the start. Retrying a failed batch key by key would run the failing load twice.
+        // If there is a loader, do not batch. A failed batch is retried key by key, which would run the failing load a second time.
         case .read where store.hasLoader: return await runEach(steps)
         case .read: return await store.withReadDeadline(keyCount: steps.count) { await readBatch(steps) }
         }
@@ -276,7 +275,7 @@ struct KeyRunner: Sendable {
 
     // MARK: Errors
 
-    /// Returns the reply for a step whose key is too long, or nil if the step may run. A read sees a missing key, and a write fails.
+    /// Returns nil if the step's key is within the size limit. Otherwise, returns a miss for a read or an error for a write.
     private func replyForOversizedKey(of step: KeyStep) -> Reply? {
         guard step.key.count > limits.keyBytesMax else { return nil }
         return step.operation.isRead ? reply(to: step, value: nil) : .error(CommandError.keyTooLong(step.key, limits).text)

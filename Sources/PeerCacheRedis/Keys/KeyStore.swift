@@ -43,7 +43,7 @@ struct LockedEntry: Sendable {
 /// The locks that a command holds on keys of one cache, together with the entries that were read under those locks.
 protocol KeyLocks: Sendable {
     subscript(key: [UInt8]) -> LockedEntry { get }
-    /// Whether a placement change may have released a lock before its lease ran out.
+    /// Whether a lock may have been released before its timeout, which can happen when the placement changes.
     var mayHaveExpiredEarly: Bool { get }
     /// Writes a key and releases its lock.
     /// - Parameter isOverwrite: Whether a plain `SET` replaced the value. If so, other regions invalidate the key.
@@ -59,7 +59,7 @@ protocol KeyLocks: Sendable {
 
 /// The cache operations on which the Redis commands are built. ``CacheStore`` implements them for a peer, and tests use an in-memory store.
 protocol KeyStore: Sendable {
-    /// Whether reads of missing keys are known to run a loader.
+    /// Whether the cache is known to have a loader.
     var hasLoader: Bool { get }
     /// The number of reads that returned a miss instead of an error, because the key's owner did not answer.
     var failedReads: Int { get }
@@ -85,25 +85,24 @@ protocol KeyStore: Sendable {
 
     // MARK: Multi-key commands
 
-    /// Whether the cache supports only reads and plain writes.
+    /// Whether this is a strict (quorum) cache, which supports only reads and plain writes.
     var isStrict: Bool { get }
     /// If the cache is strict, throws the same error as ``change(_:_:)``, which strict caches do not support.
     func refuseIfStrict() throws
     /// Locks and reads distinct keys. Call it inside `LockedKeys.retrying`. Returns nil if an owner runs a version without key locks.
-    /// - Parameter valueBytesMax: The limit on the values' total size. If nil, only metadata is read, or nothing in a strict cache.
+    /// - Parameter valueBytesMax: The limit on the values' total size. Pass nil to read only metadata. A strict cache then reads nothing.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
     /// Runs the reads of one command under one deadline, unless the cache has a loader.
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
-    /// The current cluster time.
     var now: Stamp { get }
-    /// Returns whether the keys are unchanged since `stamp`. If so, completed reads that began after `stamp` form a consistent snapshot.
+    /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.
     func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool
 
     // MARK: Synchronous fast paths that need no other peer
 
     /// Calls `body` with the value and returns true on a hit. Returns false on a miss, and nil if the caller must use ``get(_:)``.
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool?
-    /// Like ``areUnchanged(_:since:)``, but checks only this peer. If this returns false, the caller must use that method.
+    /// Like ``areUnchanged(_:since:)``, but asks no other peer. A false result is inconclusive, so the caller must then use that method.
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool
     /// Writes the value locally if possible. If this returns false, nothing changed and the caller must use ``set(_:_:ttl:)``.
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool

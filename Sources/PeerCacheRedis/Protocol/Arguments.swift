@@ -19,7 +19,6 @@ package struct Arguments: Sendable {
 
     package init() {}
 
-    /// Copies the given arguments into a new buffer.
     package init(_ arguments: [[UInt8]]) { for argument in arguments { append(argument) } }
 
     mutating func append(_ argument: some Collection<UInt8>) {
@@ -49,7 +48,6 @@ package struct Arguments: Sendable {
         }
     }
 
-    /// Returns a copy of the argument at `index`.
     package func array(_ index: Int) -> [UInt8] { withBytes(index) { Array($0) } }
 
     /// Returns an argument as a slice that shares storage with the input buffer.

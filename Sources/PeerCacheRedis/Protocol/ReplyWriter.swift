@@ -54,7 +54,6 @@ package struct ReplyWriter: Sendable {
 
     package mutating func writeListHeader(_ count: Int) { writeHeader(0x2A, Int64(count)) }
 
-    /// Writes a bulk string.
     package mutating func write(_ bytes: UnsafeRawBufferPointer) {
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: bytes.count + 24) { target in
             var end = Self.encodeHeader(0x24, Int64(bytes.count), into: target)

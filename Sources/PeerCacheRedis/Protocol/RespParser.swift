@@ -54,7 +54,6 @@ package struct RespParser: Sendable {
 
     package init(limits: Limits = .init()) { self.limits = limits }
 
-    /// Whether a command has been partially received.
     package var isWithinCommand: Bool { if case .start = state { false } else { true } }
 
     /// Consumes the next command from the input and stores it in ``command``. Returns false if more input is needed.
@@ -93,7 +92,7 @@ package struct RespParser: Sendable {
                 guard let count = try number(input, "invalid bulk length") else { return false }
                 guard 0...Self.bulkBytesMax ~= count else { throw ProtocolError(reason: "invalid bulk length") }
                 argumentsLeft -= 1
-                // Count discarded arguments too, because the last chunk of each stays in the buffer between the other arguments.
+                // Discarded arguments count towards the limit too, because the last chunk of a discarded argument stays in the buffer.
                 commandBytes += min(count, limits.argumentBytesMax) + 8
                 if command.discardReason == nil, commandBytes > limits.commandBytesMax { try drop(&input, .tooLong) }
                 if command.discardReason != nil {
@@ -120,7 +119,7 @@ package struct RespParser: Sendable {
         }
     }
 
-    /// Discards the command that is being received. The remaining bytes are skipped, and `problem` is reported at the command's end.
+    /// Discards the command that is being received. The parser skips the rest of the command and then reports `problem`.
     package mutating func drop(_ input: inout ByteBuffer, _ problem: Arguments.DiscardReason) throws(ProtocolError) {
         if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated multibulk length") }
         if case .argument(let count) = state { state = .skipped(left: count + 2) }

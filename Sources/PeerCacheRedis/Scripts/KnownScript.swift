@@ -20,8 +20,8 @@ struct KnownScript: Sendable {
         return all.first { $0.normalizedSource == normalized }
     }
 
-    /// Normalizes the details in which libraries differ: case, whitespace, quote style, comments, and whether `return 0` is in an `else`
-    /// branch or follows the `end`.
+    /// Normalizes a script, so that it matches however a library has formatted it. This ignores case, whitespace, quote style and comments.
+    /// It also treats `else return 0 end` the same as `end return 0`.
     static func normalizedSource(of text: [UInt8]) -> [UInt8] {
         var result: [UInt8] = [], rest = text[...]
         while let byte = rest.popFirst() {

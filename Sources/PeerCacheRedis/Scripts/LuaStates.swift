@@ -41,7 +41,8 @@ final class LuaStates: Sendable {
         case outOfMemory
     }
 
-    /// Returns the script's compilation error, or nil if it compiles. Exceeding a limit also gives nil, and `EVALSHA` reports that later.
+    /// Returns the script's compilation error, or nil if it compiles. If compiling hits a time or memory limit, this also returns nil, and
+    /// the client gets the error when it calls `EVALSHA`.
     func compilationError(in script: Script) -> String? {
         let outcome = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
         if case .failed(let text) = outcome { return text }

@@ -1,8 +1,8 @@
 internal import NIOCore
 internal import NIOPosix
 
-/// The threads that compile and run scripts. A script can compute for half a second, which would stall an event loop's clients or many of
-/// the application's tasks. All ports in the process share these threads, which start when the first script arrives.
+/// The threads that compile and run scripts. A script can compute for half a second, so on an event loop or on Swift's shared thread pool
+/// it would stall other work. All ports in the process share these threads, which start when the first script arrives.
 final class ScriptExecutor: TaskExecutor {
     private static let shared = ScriptExecutor()
 
