@@ -6,7 +6,7 @@ internal import Glibc
 internal import Musl
 #endif
 
-/// A mutex in memory that its owner provides, so that it can share a cache line with the state that it protects. The owner calls
+/// A mutex whose memory is provided by a shard, so that the mutex can share a cache line with the state that it protects. The shard calls
 /// ``initialize`` before the first use and ``destroy`` after the last.
 struct NearLock {
     #if canImport(Darwin)

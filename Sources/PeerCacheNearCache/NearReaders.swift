@@ -37,7 +37,8 @@ package struct NearReaders {
     package func enter() -> ReaderSlot? {
         let line = slot(Int(truncatingIfNeeded: peercache_thread_number()) & (Self.slotCount &- 1))
         let seen = epoch.pointee.load(ordering: .acquiring)
-        // This pairs with the fence in `advance`. Either the writer sees this line, or this reader sees the writer's earlier unlinks.
+        // This pairs with the fence in `advance`. Either the writer sees that this reader is active, or this reader sees the table without
+        // the entries that the writer has unlinked.
         guard line.pointee.compareExchange(expected: 0, desired: seen, ordering: .sequentiallyConsistent).exchanged else { return nil }
         #if !arch(x86_64)
         atomicMemoryFence(ordering: .sequentiallyConsistent)  // On other architectures, the exchange alone may not order later loads.
@@ -45,7 +46,8 @@ package struct NearReaders {
         return line
     }
 
-    /// Ends a read. A fence is needed, because the optimiser would move the caller's retain of the value past a releasing store.
+    /// Ends a read. Without the fence, the optimiser would move the caller's retain of the value to after the end of the read, when a
+    /// writer may already have freed the value. A releasing store alone does not prevent that.
     @inline(__always)
     package func leave(_ line: ReaderSlot) {
         atomicMemoryFence(ordering: .releasing)

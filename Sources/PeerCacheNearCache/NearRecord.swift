@@ -9,8 +9,8 @@ internal import Glibc
 internal import Musl
 #endif
 
-/// One near-cache entry, packed into the eight words of a cache line. The type is trivial, so that records can be moved by copying words.
-/// Code that removes a record from a shard must therefore release its object and free its key with `destroy()`.
+/// One near-cache entry, packed into the eight words of a cache line. The compiler does no reference counting for this type, so records can
+/// be moved by copying words. Code that removes a record from a shard must call `destroy()` to release the object and free the key.
 struct NearRecord {
     static let wordCount = 8
     /// Keys up to this length are stored inline. For a longer key, word 6 holds the address of a copy.
@@ -19,8 +19,11 @@ struct NearRecord {
     /// The latest possible expiry, which is about 9,000 years in milliseconds.
     static let expiresMax: UInt64 = 0xFFFF_FFFF_FFFF
 
-    /// Word 0 is the hash, and word 1 a retained reference to the object. Word 2 has the 16-bit epoch and the expiry in monotonic
-    /// milliseconds. Word 3 is the stamp's clock, word 4 has its origin and the cost, and words 5 to 7 are a ``PackedKey``.
+    /// - Word 0: the key's hash.
+    /// - Word 1: a retained reference to the object.
+    /// - Word 2: the 16-bit epoch (see ``NearStore``), and the expiry in milliseconds on the monotonic clock.
+    /// - Words 3 and 4: the stamp's clock, the stamp's origin, and the entry's cost.
+    /// - Words 5 to 7: a ``PackedKey``.
     var words = SIMD8<UInt64>(repeating: 0)
 
     /// Retains the object and copies the key, which must not exceed ``keyBytesMax`` bytes. `cost` is capped at `UInt32.max`, and `expires`

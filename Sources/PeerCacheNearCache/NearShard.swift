@@ -8,9 +8,9 @@ internal import Synchronization
 struct NearShard {
     private static let stateOffset = 128 + (MemoryLayout<NearLock.Storage>.size + 15) & ~15
     static let stride = (stateOffset + MemoryLayout<State>.size + 127) & ~127
-    /// After this many second chances, CLOCK ignores reference bits, so that an insertion does not scan the whole shard.
+    /// CLOCK eviction spares at most this many recently hit records in one search, so that an insertion does not scan the whole shard.
     private static let secondChancesMax = 64
-    /// A new entry is rejected once the CLOCK hand has skipped this many records that are used more often than the new key.
+    /// A new entry is rejected once eviction has skipped this many records because they are used more often than the new key.
     private static let skippedVictimsMax = 8
 
     /// The state that the shard's lock protects.
@@ -19,11 +19,11 @@ struct NearShard {
         fileprivate var hand = 0
         fileprivate var sweepPosition = 0
         fileprivate var sketch = NearSketch()
-        /// The watermarks of this shard's share of the 4,096 hash ranges.
+        /// The key hashes are divided into 4,096 ranges with one watermark each. These are the watermarks of this shard's ranges.
         fileprivate let watermarks: UnsafeMutableBufferPointer<Watermark>
     }
 
-    /// The invalidation watermark of a hash range. It holds the highest invalidated stamp and the number of invalidations.
+    /// Records the invalidations in one range of key hashes, so that a delayed response cannot restore an invalidated value.
     struct Watermark {
         var stamp = Stamp.zero
         var invalidationCount: UInt32 = 0
@@ -194,7 +194,6 @@ struct NearShard {
         (state.pointee.count, state.pointee.hand, state.pointee.sweepPosition) = (0, 0, 0)
     }
 
-    /// Runs `body` as a write section of the sequence lock.
     private func withWriteSection(_ body: () -> Void) {
         let before = sequence.pointee.load(ordering: .relaxed)
         sequence.pointee.store(before &+ 1, ordering: .relaxed)

@@ -26,16 +26,16 @@ extension NearStore {
 
     /// Stores an object, and evicts other entries if necessary. An entry with the same stamp is replaced, because its expiry may differ.
     /// - Parameters:
-    ///   - key: The key, which is not stored if it exceeds 65,535 bytes.
+    ///   - key: The key. Nothing is stored if the key exceeds 65,535 bytes.
     ///   - encodedBytes: The size of the encoded value. The entry's cost is `encodedBytes + key.count` + ``overheadBytes``.
     ///   - expires: The expiry on the same clock as `nowMilliseconds`, or `UInt64.max` for none.
     ///   - nowMilliseconds: The time on the monotonic clock.
-    ///   - token: The result of ``token(hash:cache:)`` from before the value was requested. The invalidation watermark applies only if the
-    ///     key's hash range was invalidated during the request, because it would otherwise reject rarely written keys forever. The value is
-    ///     also rejected if its slot was marked as possibly stale during the request.
+    ///   - token: The result of ``token(hash:cache:)`` from before the value was requested. If no key in the same hash range has been
+    ///     invalidated since then, the value may be older than the range's watermark. Without that exception, invalidations of other keys
+    ///     would keep a rarely written key out forever. If the slot has been marked as possibly stale since then, the value is rejected.
     ///   - isWrite: Whether this process wrote the value. Written values are always admitted. A value that was read is admitted only if its
     ///     key is used at least as often as the entry it would evict, so that a scan of cold keys does not flush the store.
-    /// - Complexity: O(1) plus the evictions, of which at most 64 happen without releasing the lock. This method allocates.
+    /// - Complexity: O(1) plus the evictions. The lock is released after at most 64 evictions. This method allocates.
     package func insert(
         _ object: AnyObject, hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, encodedBytes: Int, stamp: Stamp, expires: UInt64,
         nowMilliseconds: UInt64, token: Token? = nil, isWrite: Bool = false
@@ -105,8 +105,8 @@ extension NearStore {
         fileprivate let epoch: UInt16
     }
 
-    /// Returns a token that changes whenever the key's hash range is invalidated or its slot or cache may be stale. Get the token before
-    /// requesting the value, and pass it to ``insert(_:hash:cache:key:encodedBytes:stamp:expires:nowMilliseconds:token:isWrite:)``.
+    /// Returns a token for detecting invalidations that arrive while a value is being fetched. Get the token before requesting the value,
+    /// and pass it to ``insert(_:hash:cache:key:encodedBytes:stamp:expires:nowMilliseconds:token:isWrite:)``.
     package func token(hash: UInt64, cache: UInt16) -> Token {
         let shard = shard(of: hash)
         shard.lock.lock()
@@ -118,7 +118,7 @@ extension NearStore {
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
     ///
-    /// Each watermark covers 1/4,096 of the hashes. Other keys in that range keep their entries, but their older inserts are rejected.
+    /// Each watermark covers 1/4,096 of the hashes, so it can also reject new inserts of other keys. Their existing entries are kept.
     /// - Returns: Whether an entry was dropped.
     @discardableResult
     package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp) -> Bool {
@@ -181,7 +181,7 @@ extension NearStore {
         shard.count > 0 && shard.count << shardBits >= entries.load(ordering: .relaxed)
     }
 
-    /// Removes a record. The caller must hold the shard's lock.
+    /// Removes a record and releases its capacity. The caller must hold the shard's lock.
     func remove(_ position: Int, from shard: NearShard, out: inout NearRetired) {
         shard.remove(position, out: &out)
         if let removed = out.records.last { releaseCapacity(removed) }
@@ -196,8 +196,8 @@ extension NearStore {
         return eviction
     }
 
-    /// Evicts one entry from the next non-empty shard, round-robin. Returns `false` if all shards are empty or the victims are used more
-    /// often than the new entry. The caller must not hold any shard's lock.
+    /// Evicts one entry from the next non-empty shard, round-robin. Returns `false` if all shards are empty, or if the candidates for
+    /// eviction are used more often than the new entry. The caller must not hold any shard's lock.
     private func evictFromAnyShard(forFrequency frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired) -> Bool {
         for _ in 0..<shardCount {
             let shard = shard(at: nextVictimShard.wrappingAdd(1, ordering: .relaxed).oldValue & (shardCount - 1))
@@ -218,7 +218,8 @@ extension NearStore {
 // MARK: Reclamation
 
 extension NearStore {
-    /// A writer whose unlinked entries exceed 1/`retiredCostDivisor` of the limit yields up to this many times, so that readers can finish.
+    /// Removed entries cannot be freed while a reader may still see them. If their cost exceeds `costMax / retiredCostDivisor`, a writer
+    /// yields the CPU up to this many times, so that the readers can finish.
     private static let waitsMax = 32
     private static let retiredCostDivisor = 16
 

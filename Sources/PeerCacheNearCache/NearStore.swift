@@ -46,8 +46,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     private let base: UnsafeMutableRawPointer
     /// The clock up to which each cache has been cleared. Entries at or below it are misses.
     let clearWatermarks: UnsafeMutablePointer<Atomic<UInt64>>
-    /// A counter for each slot and each cache, incremented when their entries may be stale. An entry records the sum of its slot's and its
-    /// cache's counter, and is a miss once the sum changes. The sum wraps after 65,536 changes, but by then a sweep has removed the entry.
+    /// A counter for each slot and each cache, incremented when their entries may be stale. An entry records the sum of its two counters,
+    /// and becomes a miss when that sum changes. The sum wraps around after 65,536 changes, but a sweep removes the entry before then.
     private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     package let readers = NearReaders()
@@ -97,7 +97,6 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         package let object: UnsafeRawPointer
         /// The expiry in milliseconds on the monotonic clock.
         package let expires: UInt64
-        /// The clock of the entry's stamp.
         package let clock: UInt64
         /// The cache line that marks this read as active, or `nil` if the lookup took the lock and retained the object instead.
         package let readerSlot: NearReaders.ReaderSlot?
@@ -152,7 +151,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         if let readerSlot { readers.leave(readerSlot) } else { Unmanaged<AnyObject>.fromOpaque(object).release() }
     }
 
-    /// Takes ownership of a reference to an external object, and releases the reference once no reader in ``readers`` can see the object.
+    /// Releases an object once no reader in ``readers`` can see it. This lets objects that are not in the store be read without locks too.
+    /// The store takes over the caller's reference.
     package func retire(object: Unmanaged<AnyObject>) { retire(NearRetired(objects: [object])) }
 
     /// Returns a key's object, or `nil` if it has no valid entry. This retains the object, so it is not meant for hot paths.
@@ -192,7 +192,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     // MARK: Cache watermarks
 
-    /// Returns the clock up to which a cache was cleared. The origin of the clear's stamp is ignored, which at worst causes an extra miss.
+    /// Returns the clock up to which a cache was cleared. A stamp with an equal clock counts as cleared, which at worst causes a miss.
     @inline(__always)
     func clearWatermark(_ cache: UInt16) -> UInt64 {
         Int(cache) < Self.cachesMax ? clearWatermarks[Int(cache)].load(ordering: .relaxed) : .max
@@ -221,7 +221,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     @inline(__always)
     func shard(of hash: UInt64) -> NearShard { shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits)))) }
 
-    /// Returns the index of a key's watermark within its shard. It consists of the hash's top 12 bits, without the shard bits.
+    /// Returns the index of a key's watermark within its shard. The index is the hash's top 12 bits, minus the bits that select the shard.
     func watermarkIndex(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 52) & (Self.watermarkCount >> shardBits - 1) }
 }
 
@@ -229,12 +229,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 struct NearRetired {
     var records: [NearRecord] = []
     var tables: [NearTable] = []
-    /// Retained objects from outside the store that are protected by the same reclamation scheme.
+    /// Retained objects that were passed to ``NearStore/retire(object:)``.
     var objects: [Unmanaged<AnyObject>] = []
 
     var isEmpty: Bool { records.isEmpty && tables.isEmpty && objects.isEmpty }
 
-    /// The total cost of the records in bytes.
     var cost: Int { records.reduce(0) { $0 + $1.cost } }
 
     /// Frees everything. The caller must not hold a lock, because this may run user code in `deinit`.

@@ -2,13 +2,15 @@ internal import PeerCacheCore
 internal import Synchronization
 
 /// The hash index and the records of one shard, in a single allocation. All words are atomic, because readers race with the writer. To
-/// grow, a shard builds a new table and retires the old one.
+/// grow, a shard builds a new table and frees the old table once no reader can see it.
 ///
-/// The index uses linear probing and is at most half full. An 8-byte slot has a tag and the record's `position + 1`, or is zero if empty.
+/// The index uses linear probing and is at most half full. Each 8-byte slot holds a *tag*, which is the lower half of the key's hash, and
+/// the record's `position + 1`. An empty slot is zero.
 struct NearTable {
     typealias Words = UnsafeMutablePointer<Atomic<UInt64>>
 
-    /// Lookups stop after this many slots, and insertions then displace a record, so that colliding keys cannot slow down other keys.
+    /// A lookup examines at most this many slots, so that colliding keys cannot slow down other keys. If all of these slots are occupied,
+    /// an insertion replaces an existing record.
     static let probesMax = 64
     static let slotsMin = 32
     private static let headerBytes = 64
@@ -71,8 +73,7 @@ struct NearTable {
         case interrupted
     }
 
-    /// Finds the record of a key.
-    /// - Parameter isUnchanged: Returns whether everything read so far is consistent. Under the lock, it always returns `true`.
+    /// - Parameter isUnchanged: Returns whether no writer has changed the table since the lookup began. Under the lock, it returns `true`.
     @inline(__always)
     func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUnchanged: () -> Bool) -> LookupResult {
         let tag = hash & 0xFFFF_FFFF, mask = mask, slots = slots
@@ -144,7 +145,7 @@ struct NearTable {
         }
     }
 
-    /// Reassigns the last slot of a tag's probe sequence to that tag, and returns the position of the record that the slot refers to.
+    /// Makes room in a full probe sequence by giving its last slot to `tag`. Returns the position of the record that must be overwritten.
     func displace(_ tag: UInt32) -> Int {
         let at = (Int(tag) + Self.probesMax - 1) & mask
         let position = Int(slots[at].load(ordering: .relaxed) & 0xFFFF_FFFF) - 1

@@ -6,7 +6,7 @@ struct PageRecord {
     /// The links of the list that contains this page: a size class's list, the pool or the decommitted pages. Zero ends the list.
     var next: UInt32 = 0
     var previous: UInt32 = 0
-    /// The head of the free list, as `offsetInPage / 8`, or ``none`` if the only free items have never been used.
+    /// The first item in the page's free list, as `offsetInPage / 8`, or ``none`` if that list is empty. Never-used items are not listed.
     var free: UInt16 = 0
     var used: UInt16 = 0
     /// The number of distinct items that have been allocated since the shard took the page.
@@ -108,7 +108,7 @@ struct Arena: ~Copyable {
         source.release(recordMemory)
     }
 
-    /// The end of the range of offsets that any thread can read without a page fault. The value never decreases.
+    /// Any thread can read the arena up to this offset without crashing. The value never decreases.
     var readableEnd: Int {
         @inline(__always) get { readable.load(ordering: .acquiring) }
     }
@@ -129,7 +129,8 @@ struct Arena: ~Copyable {
             guard pool.freeCount > 0 || recommit(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
         }
-        // A lock-free reader may still be reading this page. If it sees new data here, it must also see that the old data was removed.
+        // A lock-free reader may still be reading the page's old contents. The fence ensures that a reader that sees the new contents also
+        // sees that the old contents were removed.
         atomicMemoryFence(ordering: .acquiringAndReleasing)
         return page
     }
@@ -179,7 +180,7 @@ struct Arena: ~Copyable {
         return true
     }
 
-    /// Commits pages up to the next extent boundary, or as many as the limit allows.
+    /// Commits new pages up to the end of the current *extent*, the step in which the arena grows, or as many as the limit allows.
     private func extend(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
         guard pool.decommitted == 0 else { return false }
         var pages = min(extentPages - pool.committed % extentPages, pagesMax - pool.committed)

@@ -2,10 +2,10 @@ package import PeerCacheCore
 
 /// A checksum of a bucket's entries, grouped by the age of their stamps. Replicas compare digests so that they need not list their keys.
 ///
-/// Each cell is the XOR of a 32-bit XXH3 hash of every entry's key hash, stamp and kind. Digests are computed on demand, because a peer
-/// compares only a few dozen slots per second, which costs less than updating the checksums on every write.
+/// Each entry's key hash, stamp and kind are hashed to 32 bits with XXH3, and the hashes in each group are XORed. Digests are computed on
+/// demand. A peer compares only a few dozen slots per second, so this is cheaper than updating the checksums on every write.
 package struct BucketDigest: Hashable, Sendable {
-    /// The number of recent time units, of 2¹⁶ ms each, that have their own cell.
+    /// Stamps are grouped into time units of 2¹⁶ ms, or about 66 seconds. This many of the latest units each have their own checksum.
     package static let units = 8
 
     /// The time unit of the newest entry.

@@ -17,8 +17,8 @@ package struct BucketSummary: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// Returns whether the two buckets have different entries. Only entries from time intervals that begin above both eviction watermarks
-    /// are compared, because either replica may have evicted older entries. Replicas that evict often therefore compare only recent writes.
+    /// Returns whether two replicas have different entries in this bucket. Either replica may have evicted entries up to its watermark, so
+    /// only the time units after both watermarks are compared. Replicas that evict often therefore compare only recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
         let local = digest.advanced(to: newest), others = other.digest.advanced(to: newest)
@@ -87,13 +87,14 @@ extension ByteStore {
 
     /// Returns the stamp below which this store may have invalidated a key of a versioned cache.
     ///
-    /// This is the eviction watermark, capped at the cache's latest invalidation, because merging replicas also raises the watermark.
+    /// The eviction watermark alone could be too high, because merging replicas also raises it. So the result is capped at the cache's
+    /// latest invalidation.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
         shard(of: id).pointee.withLock { min($0.evictionWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
-    /// Drops the entries of a bucket that are below another replica's watermark, unless that replica still has the key. Such entries may be
-    /// stale, because the other replica has dropped either the same entry or a newer one.
+    /// Drops the entries of a bucket that another replica lacks and that are older than that replica's eviction watermark. Such an entry
+    /// may be stale, because the other replica may have stored a newer write of the key and then evicted it.
     /// - Parameters:
     ///   - watermark: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if it is not authoritative for that cache.
     ///   - others: The keys that the other replica has.

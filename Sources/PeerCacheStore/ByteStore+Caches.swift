@@ -52,7 +52,7 @@ extension ByteStore {
     /// takes over a slot or becomes a voter, so that no peer misses the clear.
     package func clearWatermark(_ cache: CacheIndex) -> Stamp { shared.caches.pointee.watermark(cache.value) }
 
-    /// Takes one step towards freeing `bytes` for a permanent allocation, by decommitting free pages or else by evicting values.
+    /// Frees some memory for an allocation of `bytes` that cannot be evicted. Callers repeat this call until the allocation fits.
     func makeRoom(forFixed bytes: Int) throws(StoreError) {
         if shared.arena.pointee.trim(shared.budget.pointee, for: bytes) > 0 { return }
         guard freePages(1, from: shared.ages.pointee.next(), except: nil) > 0 else {

@@ -35,7 +35,7 @@ extension ByteStore {
 }
 
 extension Shard {
-    /// Visits a cache's keys that have values, in no particular order, from `hash` to the end of the index block that contains it.
+    /// Visits a cache's keys that have values, in no particular order. It starts at `hash` and stops at the end of that index block.
     /// - Returns: The number of entries in the block, and the first hash after the block.
     fileprivate func keys(
         of cache: UInt16, from hash: UInt32, now: Tick, _ body: (UInt32, UnsafeRawBufferPointer) -> Void

@@ -6,7 +6,8 @@ extension ByteStore {
     struct SweepState: Sendable {
         /// The next shard to evict from after the limit was lowered, or to collect tombstones from.
         var nextShard = 0
-        /// The value of ``ByteStore/clearCount`` when the current pass began. `clearCountSwept` is the same for the last completed pass.
+        /// A *pass* visits all shards to drop cleared entries. These are the values of ``ByteStore/clearCount`` when the current pass began
+        /// and when the last completed pass began.
         var clearCountAtPassStart = 0
         var clearCountSwept = 0
         /// The shard that the current pass has reached. The pass is complete at ``ByteStore/shardCount``.

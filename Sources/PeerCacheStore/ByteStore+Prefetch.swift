@@ -17,7 +17,6 @@ extension ByteStore {
 }
 
 extension StoreReader {
-    /// The maximum number of cache lines to prefetch for one key and its value.
     private static let linesMax = 4
 
     /// Prefetches the key's index line and returns its offset, or 0 if there is none.

@@ -48,7 +48,7 @@ extension ByteStore {
         }
     }
 
-    /// Evicts a cache's excess over its quota from one shard after another. This is needed if a write's own shard could not free enough.
+    /// Evicts from one shard after another until a cache is within its quota. A write needs this if its own shard could not free enough.
     func enforceQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
@@ -66,7 +66,7 @@ extension ByteStore {
 }
 
 extension Shard {
-    /// Evicts this shard's values of the cache until the new value fits the quota. Returns `false` if the value alone exceeds the quota.
+    /// Evicts the cache's values from this shard until the new value fits the quota. Returns `false` if that value alone exceeds the quota.
     mutating func makeQuotaRoom(_ request: WriteRequest, sparing found: UInt32) -> Bool {
         let cache = request.id.cache.value
         guard let quota = shared.caches.pointee.state(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0, !request.isTombstone else {

@@ -62,7 +62,7 @@ extension ByteStore {
     private func copyInSteps(
         _ id: KeyID, _ key: UnsafeRawBufferPointer, _ info: EntryInfo, _ part: Range<Int>, to start: UnsafeMutableRawPointer
     ) -> Bool {
-        // Each step walks the value's chain of chunks from the start. With at most 16 steps, that costs about eight full walks at most.
+        // Each step walks the value's chunks from the start. Use at most 16 steps, so that the total is only about eight full walks.
         let step = max(Self.stepBytes, part.count / 16)
         var position = part.lowerBound
         while position < part.upperBound {
@@ -152,7 +152,7 @@ extension ByteStore {
 
     // MARK: Lock-free reads
 
-    /// Attempts an optimistic read. If the outcome is `.needsLock`, the caller must repeat the read under the shard's lock.
+    /// Tries to read an entry without the lock. If the outcome is `.needsLock`, the caller must repeat the read under the shard's lock.
     @inline(__always)
     private func readOptimistically(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ buffer: UnsafeMutableRawPointer)
         -> OptimisticRead
@@ -229,7 +229,7 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
     @inline(__always)
     func seqLock(_ shard: Int) -> SeqLock { SeqLock(seqLocks + shard &* SeqLock.bytes) }
 
-    /// Looks up a key. The entry's key and value are copied to `buffer` first, and the key is compared in that copy.
+    /// Looks up a key. Each candidate entry's key and value are copied to `buffer`, and `key` is then compared with the copy.
     @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer) -> OptimisticRead {
         let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)

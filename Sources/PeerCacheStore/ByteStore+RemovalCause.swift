@@ -10,8 +10,8 @@ package struct RemovalRecord: Hashable, Sendable {
 }
 
 extension ByteStore {
-    /// Returns why a key has no value or, if it has one, why its previous value was removed. This takes O(1), under the shard's lock.
-    /// Returns `nil` if the key was never stored here or was removed long ago. Pass the same `now` as for a read.
+    /// Returns why a key last lost its value, even if the key has a new value by now. This takes O(1), under the shard's lock. Returns
+    /// `nil` if the key was never stored here or was removed long ago. Pass the same `now` as for a read.
     package func lastRemoval(_ id: KeyID, _ key: RawSpan, now: Tick) -> RemovalRecord? {
         withShard(of: id, key) { $0.lastRemoval(id, $1, now: now) }
     }

@@ -11,8 +11,8 @@ extension ByteStore {
         for number in 0..<shardCount { lockedShards[number].withLock { $0.slots.adoptAllSlots() } }
     }
 
-    /// Makes a slot writable, in O(caches), for caches whose entries are about to be transferred. The slot's existing watermarks do not
-    /// apply to these caches until ``endTransfer(_:where:)`` or ``release(_:where:)`` is called. See ``TransferWatermarks``.
+    /// Prepares a slot to receive these caches' entries from another peer, in O(caches). The slot becomes writable, and its watermarks are
+    /// ignored for these caches until ``endTransfer(_:where:)`` or ``release(_:where:)`` is called. See ``TransferWatermarks``.
     package func beginTransfer(_ slot: Slot, _ caches: [CacheIndex]) {
         shard(ofSlot: slot.index)?.pointee.withLock { shard in
             shard.slots.adopt(slot.index)
@@ -41,8 +41,8 @@ extension ByteStore {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.slots.isStored(slot.index) } ?? false
     }
 
-    /// Returns whether a slot has neither entries nor watermarks, so that transferring it would have no effect. This includes slots that
-    /// are not stored. It takes O(neighbouring entries in the index).
+    /// Returns whether a slot has no entries and no watermarks, in which case there is nothing to transfer. A slot that is not stored
+    /// counts as empty. This takes O(neighbouring entries in the index).
     package func isEmpty(_ slot: Slot) -> Bool {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.isEmpty(slot.index) } ?? true
     }

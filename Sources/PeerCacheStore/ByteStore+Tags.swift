@@ -15,7 +15,7 @@ extension ByteStore {
     package func removeTags(_ records: some Sequence<TagRemovalRecord>, in cache: CacheIndex) {
         let log = tagLog
         for record in records where record.clock > 0 {
-            // Release the lock after each step of a sweep, so that other removals can update existing records without waiting for its end.
+            // A full log makes this loop sweep the store. Unlock after each step, so that other removals can still update existing records.
             var isInserted = false
             while !isInserted {
                 log.maintenance.withLock { maintenance in
@@ -52,8 +52,8 @@ extension ByteStore {
 
     // MARK: Memory of the log
 
-    /// Doubles the log's current generation, up to `limit / 64` bytes. Once the generation has that size, each call sweeps one more slice
-    /// of the store instead, and the call that completes the sweep starts a new generation.
+    /// Takes one step towards making room in a full tag log. If the log's current generation can double within `limit / 64` bytes, it does.
+    /// Otherwise each call sweeps one more part of the store, and the call that completes the sweep starts a new generation.
     private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
         let log = tagLog, slotCount = log.slotCount
         let slotsMax = min(Self.tagSlotsMax, shared.budget.pointee.limit / 64 / TagRemovalTable.slotBytes)
@@ -68,7 +68,6 @@ extension ByteStore {
         log.grow(toSlots: larger)
     }
 
-    /// Takes memory from the budget, and evicts values if that is necessary.
     func reserveForTags(_ bytes: Int) {
         while !shared.budget.pointee.reserve(bytes) {
             // A tag removal must not be lost, so exceed the limit if eviction fails. The regular sweep frees the excess later.
@@ -102,8 +101,8 @@ extension Shard {
 
     /// Whether a value must be discarded because it arrives after one of its tags was removed.
     ///
-    /// A written or transferred value is stored anyway if a later sweep is sure to drop it, and reads miss it until then. Discarding it
-    /// would raise the bucket's eviction watermark, and so reject older values of other keys that are still being transferred.
+    /// Discarding a value raises the bucket's eviction watermark, which would reject older values of other keys that are still being
+    /// transferred. So a written or transferred value is stored anyway if a later sweep is sure to drop it. Until then, reads miss it.
     @inline(never)
     func mustDiscardForRemovedTag(_ request: WriteRequest, _ stamp: Stamp) -> Bool {
         let log = shared.tags.pointee
@@ -111,14 +110,14 @@ extension Shard {
         return log.isRemoved(request.tags, in: request.id.cache, clock: stamp.clock, assumeDiscardedMatch: true)
     }
 
-    /// Calls `body` with the entry's tags. They follow the key, and both always fit into the first chunk.
+    /// Calls `body` with the entry's tags. The tags are stored after the key, and always fit into the first chunk.
     func withTags<Result>(_ entry: EntryRef, _ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         let key = key(entry), end = key.baseAddress.map { $0 + key.count }
         return body(UnsafeRawBufferPointer(start: end, count: end == nil ? 0 : Int(entry.tagCount) * ValueTags.tagBytes))
     }
 
-    /// The latest known stamp of a key. If the value was removed by a tag, this is above the value's stamp, so that an update which read the
-    /// value notices the removal.
+    /// Returns the stamp that a new write of the key must exceed. If a tag removed the value, the result is higher than the value's stamp.
+    /// An update that read the value before the removal can then tell that the key has changed.
     func latestKnownStamp(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> Stamp {
         let handle = find(id, key)
         guard handle != 0 else { return watermark(id) }

@@ -5,7 +5,7 @@ extension ByteStore {
     /// The maximum number of attempts to make room before a write is discarded. A few are enough, unless other writers keep taking the
     /// memory that was freed.
     private static let roundsMax = 4096
-    /// For this many attempts, a writer prefers evicting from another shard that has much older values to evicting from its own shard.
+    /// During its first attempts, up to this many, a writer evicts from another shard if that shard has much older values than its own.
     private static let donorRoundsMax = 4
 
     /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.discarded`. That happens if

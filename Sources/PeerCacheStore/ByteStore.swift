@@ -9,9 +9,9 @@ internal import Synchronization
 ///
 /// Each shard covers a contiguous range of slots and has its own lock. The store is deterministic, because it reads no clock and uses no
 /// randomness. A writer holds one shard's lock at a time, for at most a few hundred entries, and no method suspends. Reads of short values
-/// take no lock and do not allocate. Closures that run under a shard's lock, such as `mint`, must be short and must not call the store.
+/// take no lock and do not allocate. Closures that run under a shard's lock, such as `makeStamp`, must be short and not call the store.
 ///
-/// No input from a peer or user can cause a trap, including unknown caches and slots, and keys, values, stamps and TTLs of any size.
+/// No input from a peer or user can cause a trap. That includes unknown caches, unknown slots, and oversized keys, values, stamps or TTLs.
 package final class ByteStore: @unchecked Sendable {  // The pointers never change, and their targets are synchronized.
     package static let limitMin = 1 << 20
     private static let shardsMax = 256
@@ -118,11 +118,11 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         key.withUnsafeBytes { key in shard(of: id).pointee.withLock { body(&$0, key) } }
     }
 
-    /// Returns the metadata of a key's entry, including tombstones and expired entries, but not cleared ones. This does not affect the
-    /// eviction order.
+    /// Returns the metadata of a key's entry, even a tombstone or an expired entry. Returns `nil` if the entry was cleared. This does not
+    /// affect the eviction order.
     package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.storedEntry(id, $1)?.info } }
 
-    /// Returns the key's latest known stamp, which a write must exceed. This is the entry's stamp or, without an entry, the higher of the
-    /// bucket's and the cache's watermarks. If the value was removed by a tag, the result is above the value's stamp.
+    /// Returns the stamp that a new write of the key must exceed, which is normally the stamp of the key's entry. Without an entry, it is
+    /// the higher of the bucket's and the cache's watermarks. If a tag removed the value, it is higher than the value's stamp.
     package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.latestKnownStamp(id, $1) } }
 }

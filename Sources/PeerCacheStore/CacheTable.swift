@@ -1,10 +1,10 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// The settings and the watermark of one cache, which all shards share.
+/// The state of one cache that all shards share: its settings, and its *watermark*, the stamp up to which the cache has been cleared.
 struct CacheState: ~Copyable {
-    /// The clock of the stamp up to which the cache was cleared. It only decreases when the peer's clock moves backwards. The stamp's
-    /// origin does not fit into this word, so the origin is kept under the table's lock and read only to break a tie between clocks.
+    /// The clock part of the watermark. It only decreases when the peer's clock moves backwards. The origin part does not fit into this
+    /// word, so it is kept under the table's lock. The origin is only needed when a stamp has exactly this clock.
     let watermarkClock = Atomic<UInt64>(0)
     /// The quota in bytes, or 0 if the cache has none.
     let quota = Atomic<Int>(0)
@@ -49,8 +49,8 @@ struct CacheCounts: ~Copyable {
     }
 }
 
-/// The registry of a store's caches, by index and by name. States are allocated in pages of 16 that never move, so reading one takes no
-/// lock. In each page the states are followed by the usage counters, with separate cache lines for each shard.
+/// The registry of a store's caches, by index and by name. Each page of the table holds the ``CacheState`` of 16 caches, followed by their
+/// usage counters in separate cache lines for each shard. Pages never move, so reading a state takes no lock.
 struct CacheTable: ~Copyable {
     static let cachesMax = 4096
     static let nameBytesMax = 128
@@ -97,7 +97,7 @@ struct CacheTable: ~Copyable {
         return page
     }
 
-    /// Returns the bytes charged for a name, which cover its text, its list element and its share of the growing dictionary.
+    /// Returns the bytes charged for a cache's name. They cover the text and the name's elements in `names` and `indices`.
     static func nameCharge(_ name: String) -> Int { MallocSize.charge(name.utf8.count + 32) + 128 }
 
     @inline(__always)
@@ -118,7 +118,6 @@ struct CacheTable: ~Copyable {
         return counts + (shard &* Self.perPage &+ Int(cache) % Self.perPage)
     }
 
-    /// Returns the bytes used by a cache's values in all shards, in O(shards).
     func valueBytes(_ cache: UInt16) -> Int {
         var bytes = 0
         for shard in 0..<shards { bytes &+= counts(cache, shard: shard)?.pointee.currentValueBytes ?? 0 }

@@ -6,7 +6,7 @@ package import PeerCacheCore
 /// watermark, an expiry in one cache would reject older entries of other caches. So the shared watermark is capped at the stamp recorded
 /// here, and an entry is rejected only if its own cache has dropped a newer entry.
 struct CacheWatermarks: Sendable {
-    /// The watermarks by cache index. `nil` means that the bucket's watermark applies without a limit.
+    /// The highest dropped stamps, by cache index. For a cache with `nil`, the bucket's watermark is not capped.
     private var stamps: [Stamp?] = []
 
     subscript(cache: UInt16) -> Stamp? { Int(cache) < stamps.count ? stamps[Int(cache)] : nil }
@@ -41,7 +41,7 @@ extension ByteStore {
         for number in 0..<shardCount { lockedShards[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
     }
 
-    /// Returns, for each cache with its own watermark, a stamp at least as high as every entry that the cache has dropped from these slots.
+    /// Returns an upper bound for the stamps that each cache has dropped from these slots. Only caches with their own watermark are listed.
     package func cacheWatermarks(of slots: some Sequence<Slot>) -> [(cache: CacheIndex, stamp: Stamp)] {
         var result = CacheWatermarks(), previous: Int?
         for number in slots.lazy.map({ $0.index >> self.shardShift }) where number != previous {

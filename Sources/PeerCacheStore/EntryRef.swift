@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// A reference to the 48-byte header of a value or tombstone in the arena. The key and value are stored separately, in chunks.
 ///
-/// Lock-free readers read bytes 0...31, and the rest belongs to the shard's lock. All words are still accessed atomically, because a reader
-/// with a stale handle may read any of them. A handle is `arenaOffset / 16`, and 0 means no entry.
+/// The store identifies an entry by its *handle*, which is `arenaOffset / 16`, or 0 for no entry. Lock-free readers only need bytes 0...31.
+/// The other bytes are accessed atomically too, because a reader with a stale handle may read any part of the header.
 struct EntryRef {
     static let bytes = 48
     /// The length of the prefix that lock-free readers read.
@@ -49,8 +49,8 @@ struct EntryRef {
         @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.contentBytesMax }
     }
     static let contentBytesMax: UInt32 = 1 << 27 - 1
-    /// The number of tags, including padding. The count is encoded in the upper bits of the length field. A tagged value therefore looks
-    /// too long for a lock-free read, so readers take the lock.
+    /// The number of tags, including padding. The count is encoded in the upper bits of the length field. To a lock-free reader, a tagged
+    /// value therefore looks too long to copy, so the reader falls back to taking the lock.
     var tagCount: UInt8 {
         @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: RelaxedAtomics.load32(address + 8) &>> 27 & 15)) }
     }
@@ -155,12 +155,13 @@ package struct EntryMemory: @unchecked Sendable {  // This is only an address. I
 
 /// Computes when an entry expires.
 package enum Lifetime {
-    /// The longest lifetime, about 4.3 years. It is 18 hours below `Tick.horizon`, so that an expiry cannot wrap if the clock steps back.
+    /// The longest lifetime, about 4.3 years. It is 18 hours less than `Tick.horizon`, the furthest that two ticks can be apart and still
+    /// be compared. The margin keeps an expiry from wrapping around if the clock steps back.
     static let ticksMax = Int64(Tick.horizon) - (1 << 20)
 
     /// Returns `stampTime + ttl + staleWindow`, rounded down to a 64 ms tick so that all replicas agree. The result is at most ``ticksMax``
-    /// after `now`, and no input can overflow. Returns `nil` if the entry has already expired. Without a stale window, that includes every
-    /// `ttl` of zero or less.
+    /// after `now`, and no input can overflow.
+    /// - Returns: `nil` if the entry has already expired. That is always so if `ttl` is zero or less and there is no stale window.
     package static func expiry(of stamp: Stamp, ttl: Duration, staleWindow: UInt32 = 0, now: Tick) -> Tick? {
         guard ttl > .zero || staleWindow > 0 else { return nil }
         let (seconds, attoseconds) = ttl.components

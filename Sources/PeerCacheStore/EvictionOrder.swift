@@ -16,7 +16,7 @@ struct EvictionOrder: ~Copyable {
     /// The sets of eviction lists. The shared set comes first, followed by one set for each element of ``setCaches``.
     private var sets: UnsafeMutablePointer<EvictionPolicy>
     private var setCaches: [UInt16] = []
-    /// A placeholder in ``setCaches`` for the set that holds all non-reloadable caches without a quota.
+    /// This special cache index in ``setCaches`` stands for the set that all non-reloadable caches share, unless they have a quota.
     private static let nonReloadable = UInt16.max
     /// Whether each cache is reloadable, by cache index. The array is empty until the first cache is marked as reloadable.
     private var reloadable: [Bool] = []
@@ -92,7 +92,7 @@ struct EvictionOrder: ~Copyable {
             : victimOfSets(incoming: incoming, sparing: spared, entries)
     }
 
-    /// Chooses a victim from the set with the least recently used value. Sets with a quota are included, because a quota reserves nothing.
+    /// Chooses a victim from the set that has the least recently used value. A quota reserves no memory, so it does not protect a set.
     private mutating func victimOfSets(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         let first = oldestSet(entries)
         for step in 0..<setCount {
@@ -108,7 +108,8 @@ struct EvictionOrder: ~Copyable {
         return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
     }
 
-    /// Returns the evictable set of lists that holds the least recently used value. The result is cached for 64 calls.
+    /// Returns the position of the set to evict from, which is the set with the least recently used value. Non-reloadable sets are skipped
+    /// while ``evictsReloadableFirst`` is set. The result is cached for 64 calls.
     private mutating func oldestSet(_ entries: EntryMemory) -> Int {
         callsUntilRefresh -= 1
         if callsUntilRefresh > 0, oldestPosition < setCount, sets[oldestPosition].oldest != 0 { return oldestPosition }
@@ -259,7 +260,6 @@ struct EvictionOrder: ~Copyable {
         return BudgetedMemory.heapCharge(bytes - pages * LineTable.pieceBytes) + setCaches.count * Self.setCharge
     }
 
-    /// The lists of all sets, for the invariant check.
     var lists: [PolicyList] { (0..<setCount).flatMap { sets[$0].lists } }
 }
 

@@ -1,7 +1,8 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// One clock of the ``LegacyTagClocks`` filter, as it is sent in responses to takeover and seal requests.
+/// One clock of the ``LegacyTagClocks`` filter. A peer sends these clocks when it responds to a takeover or seal request, so that the
+/// slot's new owner or voter learns of the tag removals.
 package struct LegacyTagRemoval: Hashable, Sendable {
     /// The clock's position in the filter, which is less than ``LegacyTagClocks/count``.
     package var position: UInt16
@@ -26,7 +27,6 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
 
     static let charge = MallocSize.charge(count * MemoryLayout<Atomic<UInt64>>.stride)
 
-    /// The memory of the clocks, which is allocated on the first removal.
     private let table = Atomic<UnsafeMutableRawPointer?>(nil)
 
     deinit { table.load(ordering: .relaxed)?.deallocate() }

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// An estimate of how many reads since the store's creation would have had a different outcome with half or double the memory.
+/// An estimate of how the store's hit count since its creation would differ with half or double the memory.
 package struct MissRatioEstimate: Hashable, Sendable {
     /// The number of hits that would have been misses with half the memory.
     package var lostByHalf = 0.0
@@ -19,7 +19,8 @@ package struct MissRatioEstimate: Hashable, Sendable {
 /// current and double the memory, each scaled down by the sampling rate. Unlike in the papers, only the differences between the models are
 /// used. Very hot keys hit in all three models, so it does not matter whether they are sampled.
 struct MissRatioEstimator: ~Copyable {
-    /// Initially one key in 16 is sampled. A higher rate slows reads down, and a lower one is inexact for a few thousand entries.
+    /// Initially one key in 16 is sampled. Sampling more would slow reads down, and sampling fewer would be inaccurate in a store with only
+    /// a few thousand entries.
     private static let initialSamplingInterval: UInt32 = 16
     /// According to the SHARDS paper, a sample of this many keys keeps the error within 1 %. The sample also fits into the CPU cache.
     private static let keysMax = 8191
@@ -68,7 +69,6 @@ struct MissRatioEstimator: ~Copyable {
         }
     }
 
-    /// Records the removal of a sampled key.
     @inline(never)
     func removed(_ hash: UInt64) { _ = models.withLockIfAvailable { $0.remove(UInt32(truncatingIfNeeded: hash)) } }
 
@@ -76,7 +76,7 @@ struct MissRatioEstimator: ~Copyable {
     func estimate(_ room: ModelCapacities) -> MissRatioEstimate {
         models.withLock { models in
             models.capacities = room
-            // Writes only ever lower the sampling threshold. If the store has since lost keys and the sample is too small, start a new one.
+            // Writes only ever reduce the sampling rate. If the store has since lost so many keys that the sample is too small, start over.
             if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.initialSamplingInterval {
                 models.retain(below: 0)
                 threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
@@ -199,7 +199,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         }
     }
 
-    /// Inserts a key into a model, even if its entry exceeds the model's scaled-down capacity, because it does fit into the real store.
+    /// Inserts a key into a model. An entry larger than the model's scaled-down capacity is inserted too, because the real store has room.
     private mutating func insert(_ handle: UInt32, into model: Int, _ samplingThreshold: UInt32, explicit: Bool) {
         let entries = entries(model), cost = entries.cost(handle)
         let costMax = Int(Double(capacities[model]) * Double(samplingThreshold) / Double(UInt32.max))

@@ -40,10 +40,10 @@ struct RemovalCauseTable: ~Copyable {
         RelaxedAtomics.store32(line + Self.newestOffset, now.value)
     }
 
-    /// Returns the latest recorded cause for a hash, if any, and its time, which is interpolated. This reads one cache line.
+    /// Returns the latest recorded cause for a hash, if any. The time is estimated from the record's position. This reads one cache line.
     func last(_ hash: UInt32) -> (cause: RemovalCause, at: Tick)? {
         guard table.lines > 0 else { return nil }
-        // A cursor at the end of the ring is not wrapped to zero here, so that the last cell still counts as written since the last wrap.
+        // Do not wrap the cursor to zero here. If the last cell was just written, the code below must still see it as part of this lap.
         let line = table.line(hash), tag = Self.tag(hash), cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
         for age in 1...Self.cellsPerLine {
             let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, position)
@@ -64,8 +64,8 @@ struct RemovalCauseTable: ~Copyable {
 
     mutating func resetSizeEstimate() { entriesMax = 0 }
 
-    /// The target number of lines, for one byte per entry and at least 512 bytes. The result is rounded down, because `LineTable` rounds
-    /// sizes up to a multiple of 8 lines, and by up to 64 lines above 256.
+    /// The target number of lines, which gives one byte per entry and at least 512 bytes. This is rounded down to compensate for
+    /// `LineTable`, which rounds small tables up to a multiple of 8 lines, and adds up to 64 lines to tables of more than 256.
     private var lines: Int {
         let lines = entriesMax / LineTable.lineBytes
         return entriesMax == 0 ? 0 : lines <= 256 ? max(8, lines / 8 * 8) : max(256, lines - 64)

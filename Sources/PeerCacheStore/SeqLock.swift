@@ -39,7 +39,7 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     }
 }
 
-/// Publishes which hits affect the eviction order, so that lock-free readers take the shard's lock only for those hits.
+/// Tells lock-free readers which hits would change the eviction order. A reader takes the shard's lock only to record such a hit.
 struct HitFilter: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
     let word: UnsafeMutablePointer<Atomic<UInt32>>
 

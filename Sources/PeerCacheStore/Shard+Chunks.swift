@@ -1,6 +1,5 @@
 internal import PeerCacheCore
 
-/// Reads and writes the keys and values of entries, which are stored in chunks of the arena.
 extension Shard {
     // MARK: Reading, under the lock
 
@@ -68,7 +67,8 @@ extension Shard {
         if pending.entry != 0 { return true }
         let item = slab.allocate(SizeClass.entry)
         guard item != 0 else { return false }
-        RelaxedAtomics.store(slab.address(item), 0)  // A chunk of zero marks the entry as free, whatever the memory contained before.
+        // Clear the entry's `chunk` field, so that the entry counts as free until it is written.
+        RelaxedAtomics.store(slab.address(item), 0)
         pending.entry = item >> 1
         return true
     }

@@ -2,7 +2,6 @@ extension Shard {
     // MARK: Room for a write
 
     enum AllocationResult {
-        /// All memory for the write has been allocated.
         case ready
         /// Some memory was freed, so the allocation should be retried.
         case progress
@@ -11,7 +10,8 @@ extension Shard {
         case step(WriteStep)
     }
 
-    /// Allocates chunks, an entry and an index position, evicting as needed. The entry `found` is not evicted, but its handle may change.
+    /// Allocates the memory and index position for a write, evicting as needed. `found` is the handle of the key's existing entry, or 0.
+    /// That entry is never evicted, but compaction may change its handle.
     @inline(__always)
     mutating func makeRoom(
         _ request: WriteRequest, _ found: inout UInt32, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool
@@ -152,7 +152,8 @@ extension Shard {
         }
     }
 
-    /// Relocates a chain's pieces. `link` points to the reference to the first piece. Lock-free readers never follow these references.
+    /// Moves a long value's pieces out of the pages being compacted. `link` is the address of the pointer to the first piece. No sequence
+    /// lock is needed, because lock-free readers never follow these pointers.
     private static func movePieces(_ link: UnsafeMutableRawPointer, _ slab: inout Slab) {
         var link = link
         while case let piece = RelaxedAtomics.load32(link), piece != 0 {

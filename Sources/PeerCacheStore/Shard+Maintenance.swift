@@ -5,7 +5,6 @@ extension Shard {
     struct SweepProgress: Sendable {
         var dropped = 0
         var examined = 0
-        /// The total size of the dropped entries.
         var bytes = 0
         /// The number of pages returned to the pool.
         var pages = 0
@@ -32,8 +31,8 @@ extension Shard {
     /// Starts a new pass of ``dropCleared(scanMax:bytesMax:)``.
     mutating func startClearing() { clearingHash = index.hashes.lowerBound }
 
-    /// Drops entries at or below their cache's watermark, one index block at a time, resuming where the last call stopped. Entries that are
-    /// inserted during the pass need no check, because they are above the watermarks that applied when it began.
+    /// Drops cleared entries, one index block at a time, resuming where the last call stopped. It is safe to miss entries that are inserted
+    /// during the pass, because their writes were already checked against the clears that started the pass.
     mutating func dropCleared(scanMax: Int, bytesMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         while clearingHash < index.hashes.upperBound, slice.examined < scanMax, slice.bytes < bytesMax {

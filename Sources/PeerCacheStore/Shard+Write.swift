@@ -49,7 +49,8 @@ extension Shard {
 
         guard let writeStamp = stamp ?? makeStamp(stampToExceed(request, found)) else { return .done(.aborted, .zero) }
         if stamp == nil, let rejected = rejection(request, writeStamp, found, isNewStamp: true) { return .done(rejected, writeStamp) }
-        // A tombstone without a source version would lose to every versioned write. Raise the watermark instead, to reject older stamps.
+        // In a versioned cache, any versioned write would replace a tombstone that has no source version. So drop the entry and raise the
+        // eviction watermark instead, which rejects writes with older stamps.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
             lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, writeStamp)
             return discard(request, writeStamp, found)
@@ -104,7 +105,7 @@ extension Shard {
         }
     }
 
-    /// Treats a write that cannot be stored as stored and immediately evicted. Otherwise reads would return the key's previous value.
+    /// Handles a write that cannot be stored as if it had been stored and then evicted, so that reads do not return the key's old value.
     private mutating func discard(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32) -> WriteStep {
         if found != 0 { drop(found, .discarded) }
         raiseWatermark(hash: request.hash, to: stamp, of: request.id.cache.value)

@@ -1,11 +1,10 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// Stores the entries of a range of slots. It is protected by its lock in ``ByteStore/lockedShards``, and lock-free readers validate their reads
-/// with ``seqLock`` (`ByteStore+Read.swift`).
+/// Stores the entries of a range of slots. Writers hold the shard's lock in ``ByteStore/lockedShards``. Lock-free readers validate their
+/// reads with ``seqLock`` (`ByteStore+Read.swift`).
 ///
-/// A shard never calls another shard. The shared state (arena, budget, caches and ages) is either atomic or has a lock that is always taken
-/// last, so shards cannot deadlock.
+/// Shards cannot deadlock, because they never call each other, and the locks of the shared state (see `StoreShared`) are always taken last.
 struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only under its lock, or atomically.
     let number: Int
     let shared: StoreShared
@@ -64,13 +63,13 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         return entry
     }
 
-    /// The key's entry, unless it was cleared with its cache or a tag.
+    /// Returns the key's entry, or `nil` if there is none, its cache was cleared, or one of its tags was removed.
     func storedEntry(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> EntryRef? {
         let handle = find(id, key)
         return handle == 0 || isCleared(entries[handle]) ? nil : entries[handle]
     }
 
-    /// Returns the latest known stamp of a key that has no entry.
+    /// Returns the stamp that a write must exceed if the key has no entry.
     func watermark(_ id: KeyID) -> Stamp {
         max(transferWatermarks.watermark(id) ?? evictionWatermark(id), shared.caches.pointee.watermark(id.cache.value))
     }
@@ -97,7 +96,8 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// ``ByteStore/discard(_:_:stamp:)`` does, use ``remove(_:isInWheel:)``.
     mutating func drop(_ handle: UInt32, _ reason: DropReason) {
         let entry = entries[handle]
-        // Use the stamp that ``latestKnownStamp(_:_:)`` reports for this entry, so that the drop does not lower that stamp.
+        // If a tag removed the value, ``latestKnownStamp(_:_:)`` already reports the successor of the entry's stamp. Raise the watermark
+        // that far, so that the reported stamp does not go backwards after the drop.
         let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
         raiseWatermark(hash: entry.hash, to: droppedStamp, of: entry.cache)
         if let removalCause = cause(of: entry, reason) { order.removalCauses.insert(entry.hash, removalCause, now: now) }
@@ -140,7 +140,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.add(bytes: bytes, isTombstone: isTombstone, sign: sign)
     }
 
-    /// Returns the bytes charged for an entry, including its header, its share of the index and its chunks.
     @inline(__always)
     func charge(_ entry: EntryRef) -> Int { entry.charge(entries.base) }
 

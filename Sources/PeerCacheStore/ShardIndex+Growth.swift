@@ -9,7 +9,7 @@ extension ShardIndex {
     /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the probed lines.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         if hasRoom(hash) { return .ready }
-        // A block moves to a larger size class when it grows. Compact, or the few remaining small blocks would pin a page in every class.
+        // Growing blocks move to larger size classes. Without compaction, the few blocks left behind would occupy a page in every class.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
             moveOutOfClosedPages(&slab, seqLock)
             slab.finishClosing()
@@ -25,7 +25,7 @@ extension ShardIndex {
 
     private func addBlock(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         guard let block = allocate(lines: 2, &slab) else { return .noMemory }
-        // Find the largest aligned range of empty words around the position.
+        // Let the new block cover as many neighbouring empty words as possible. Their range must be an aligned power of two.
         var (start, size) = (location.position, 1)
         while location.parent != nil, size < location.count {
             let buddy = start ^ size
@@ -91,7 +91,8 @@ extension ShardIndex {
     ) -> Room {
         let run = location.run
         if run.count == 1 { return deepen(location, &slab, seqLock) }
-        // The range of words that point to this block is an aligned power of two, so the next bit of the hash selects its half.
+        // The words that point to this block form an aligned range whose size is a power of two. So one more bit of an entry's hash decides
+        // which half the entry belongs to.
         let middle = run.lowerBound + run.count / 2
         var split = 0
         for position in 0..<handles.count where Int(entries[handles[position]].hash >> location.shift) & (location.count - 1) < middle {

@@ -1,12 +1,11 @@
 internal import Synchronization
 
-/// The hash index of a shard. Each range of hashes has a root, which points to a block of 2 to 16 cache lines with twelve positions each. A
-/// block that is too small is replaced by a directory of blocks, indexed by the next bits of the hash, and directories can be nested (Fagin
-/// et al., "Extendible Hashing", 1979).
+/// The hash index of a shard. Each range of hashes has a root, which points to a *block* of 2 to 16 cache lines. A line holds twelve
+/// entries. A block that is too small is replaced by a *directory* of blocks, indexed by the next bits of the hash. Directories can be
+/// nested (Fagin et al., "Extendible Hashing", 1979). A slot's entries stay together for iteration, and growing moves at most 192 entries.
 ///
-/// This keeps a slot's entries adjacent, which iteration needs, and growing moves at most 192 entries. An entry is in the line that its
-/// hash selects or in one of the next two, and ``IndexLine/overflow`` says whether a lookup must continue. So at most 36 entries can have
-/// the same hash, and deliberately colliding keys fill only three lines and then evict each other.
+/// An entry is stored in the line that its hash selects or in one of the next two. ``IndexLine/overflow`` tells a lookup whether to check
+/// the next line. Deliberately colliding keys therefore fill at most three lines, or 36 entries, and then evict each other.
 struct ShardIndex {
     /// The maximum number of lines that a lookup examines.
     static let probeMax = 3
@@ -73,7 +72,7 @@ struct ShardIndex {
             words: address(directory.offset), parent: location.address, count: 1 << directory.depth, position: position, shift: shift)
     }
 
-    /// Returns the first hash after the block, or the empty range, that contains `hash`.
+    /// Returns the first hash after the block that contains `hash`. If `hash` has no block, returns the first hash after its empty range.
     func end(of location: Location, _ hash: UInt32) -> UInt64 {
         let distance = UInt64(location.run.upperBound - location.position) << UInt64(location.shift)
         return ((UInt64(hash) >> UInt64(location.shift)) << UInt64(location.shift)) + distance
@@ -217,7 +216,7 @@ struct ShardIndex {
         }
     }
 
-    /// Calls `body` with a slot's entries from `hash` to the end of the block that contains it, in no particular order.
+    /// Calls `body` with the slot's entries in the block that contains `hash`, in no particular order. Lower hashes are skipped.
     /// - Returns: The slot's first hash after the block, or `nil` if this was the slot's last block.
     func withHandles(ofSlot slot: Int, from hash: UInt32, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void) -> UInt32? {
         let location = self.location(hash), next = end(of: location, hash)

@@ -9,7 +9,6 @@ enum SizeClass {
     /// The first index class. These classes hold blocks of 2, 4 … 16 lines, and directories of up to 4,096 bytes.
     static let indexFirst: UInt8 = 52
 
-    /// Returns the item size of a class.
     @inline(__always)
     static func bytes(_ sizeClass: UInt8) -> Int {
         let number = Int(sizeClass)
@@ -70,7 +69,6 @@ struct ChunkLayout {
     /// The size class of a chain's last piece.
     var lastClass: UInt8 { SizeClass.chunk(contentBytes - firstPart - (pieces - 1) * Self.piecePart + Self.pieceHeader) }
 
-    /// The total size of all chunks.
     @inline(__always)
     var charge: Int {
         guard isChain else { return SizeClass.bytes(firstClass) }

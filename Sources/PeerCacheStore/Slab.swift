@@ -21,7 +21,6 @@ struct Slab: ~Copyable {
     private let records: UnsafeMutablePointer<PageRecord>
     private let budget: UnsafeMutablePointer<ByteBudget>
     private let classes: UnsafeMutablePointer<Class>
-    /// The head of the list of closed pages.
     private(set) var closed: UInt32 = 0
     private(set) var pageCount = 0
     private(set) var freeBytes = 0
@@ -128,7 +127,7 @@ struct Slab: ~Copyable {
         range.reduce(0) { $0 + Int(classes[$1].freeCount) / max(1, Int(classes[$1].perPage)) }
     }
 
-    /// Returns a copy of an item whose page is closed for compaction. Returns `nil` if the page is open or there is no room.
+    /// Copies an item to an open page if its own page is closed for compaction. Returns `nil` if no copy is needed or there is no room.
     mutating func copyIfClosed(_ item: UInt32) -> UInt32? {
         let record = record(page(of: item)).pointee
         guard record.isClosed else { return nil }
@@ -155,7 +154,7 @@ struct Slab: ~Copyable {
                 state.pointee.freeCount -= UInt32(free)
                 freeBytes -= free * Int(state.pointee.itemBytes)
                 left -= 1
-                // Reserve the free items that this page's items will move into, so that the next page does not count on them too.
+                // Set aside enough free items to receive this page's contents, so that the next page to close cannot use the same space.
                 state.pointee.freeCount -= UInt32(record(page).pointee.used)
                 switch UInt8(number) {
                 case SizeClass.entry: kinds.entries = true

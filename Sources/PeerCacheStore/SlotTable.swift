@@ -1,12 +1,13 @@
 internal import PeerCacheCore
 
-/// Tracks which of a shard's slots the store holds, and the eviction watermarks of their buckets.
+/// Tracks which of a shard's slots the store holds, and the *eviction watermark* of each bucket. A watermark is the highest stamp of any
+/// entry dropped from the bucket. The store rejects older entries, because they may have been overwritten by an entry that is now gone.
 ///
 /// A slot has 8 buckets. In stores below 8 MiB, neighbouring buckets share a watermark, down to one per slot at 1 MiB, because the table
 /// would not fit otherwise. A shared watermark can only be too high, so it may cause a miss but never a stale hit.
 struct SlotTable: ~Copyable {
     let slots: Range<Int>
-    /// Each slot has `1 << watermarkBits` watermarks. The range is `0...3`.
+    /// Each slot has `1 << watermarkBits` watermarks, which is 1, 2, 4 or 8.
     private let watermarkBits: Int
     private let storedBits: UnsafeMutablePointer<UInt64>
     private let clocks: UnsafeMutablePointer<UInt64>

@@ -59,7 +59,8 @@ extension Shard {
 
     /// Compares a write's source version with the stored entry's version. Returns `nil` if the stamps must decide.
     ///
-    /// If the older version has the newer stamp, the watermark is raised above both stamps, so that the older version cannot return later.
+    /// The losing version may have the newer stamp. It could then be stored again after the winner is evicted, because only stamps are
+    /// checked for a key without an entry. To prevent that, this method raises the eviction watermark above both stamps.
     /// - Parameter isNewStamp: Whether the stamp was just created, which means that no other peer has this write.
     mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isNewStamp: Bool) -> VersionComparison? {
         // A "not found" result has no version. If it replaced a versioned tombstone, older versions could be stored again.

@@ -38,7 +38,7 @@ extension UnsafeMutablePointer where Pointee: ~Copyable {
     }
 }
 
-/// Publishes the age of each shard's oldest value, so that a writer can choose another shard to evict from, the *donor*, without locking.
+/// Holds the age of each shard's oldest value. A writer reads these ages without locking to choose a *donor*, another shard to evict from.
 ///
 /// Shards have no fixed share of the memory. Without donors, a shard that is first used after memory is full could never grow.
 struct ShardAges: ~Copyable {
@@ -55,7 +55,8 @@ struct ShardAges: ~Copyable {
     private static let scanMax = 8
 
     private let count: Int
-    /// One word per shard, or 0 if the shard is empty. A word holds the oldest value's time, bit 32, and bit 33 if the value is reloadable.
+    /// One word per shard, or 0 if the shard is empty. The lower half is the time at which the oldest value was last used. Bit 32 is always
+    /// set, and bit 33 is set if the value is reloadable.
     private let oldest: UnsafeMutablePointer<Atomic<UInt64>>
     private let hand = Atomic<Int>(0)
 
@@ -84,8 +85,8 @@ struct ShardAges: ~Copyable {
         return Int(UInt(bitPattern: sequence) % UInt(count))
     }
 
-    /// Checks the next eight shards and returns the one with the oldest value, if that value is much older than `own`. A shard that would
-    /// evict a reloadable value is preferred to one that would not, regardless of age.
+    /// Looks among the next eight shards for one whose oldest value is much older than `own`, and returns the best match. A shard that
+    /// would evict a reloadable value is preferred to one that would not, regardless of age.
     /// - Parameter hand: The last shard that was checked. Each shard has its own cursor, because all shards call this on every eviction.
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard count > 1 else { return nil }

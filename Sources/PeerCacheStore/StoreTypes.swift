@@ -48,7 +48,7 @@ package enum ReadResult: Hashable, Sendable {
     case miss
 }
 
-/// Whether a caller wrote a value or it was loaded on a miss. Only loaded values must pass the admission filter. LRU admits both.
+/// Whether a caller wrote a value (`explicit`) or it was loaded on a miss (`fill`). TinyLFU may reject a loaded value, but LRU never does.
 package enum WriteKind: Hashable, Sendable { case explicit, fill }
 
 /// The outcome of a write or a removal in the store.
@@ -57,7 +57,7 @@ package enum WriteResult: Hashable, Sendable {
     case stored
     /// The store has a newer write, and is unchanged.
     case superseded
-    /// The key is left without an entry, because the write was below a watermark or could not be stored. The watermark covers its stamp.
+    /// The write was older than a watermark or could not be stored. The key has no entry, and writes with older stamps will be rejected.
     case discarded
     /// The store does not hold the slot or does not know the cache, and is unchanged.
     case notReplica
@@ -95,7 +95,7 @@ package struct CacheUsage: Hashable, Sendable {
     /// The number of values, without tombstones.
     package var entries = 0
     package var tombstones = 0
-    /// The bytes used by values and tombstones. Each takes `56 + key.count + value.count`, rounded up, where 56 covers header and index.
+    /// The bytes used by values and tombstones. Each takes `key.count + value.count`, rounded up, plus 56 for its header and the index.
     package var bytes = 0
     /// The part of `bytes` that values use.
     package var valueBytes = 0

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// States that the values of a cache are removed if they have this tag and their stamp's clock is at or below `clock`.
+/// Records that a tag was removed. The removal applies to each value with this tag whose stamp has a clock at or below `clock`.
 package struct TagRemovalRecord: Hashable, Sendable {
     package var tag: HashedTag
     package var clock: UInt64
@@ -12,8 +12,8 @@ package struct TagRemovalRecord: Hashable, Sendable {
 /// The recent tag removals of all caches of a store, with one exact record for each cache and tag.
 ///
 /// Removing a tag only adds a record here. The store, the near cache and shared loads check a value's tags against the log before they
-/// return the value. To bound its size, the log keeps two generations of records. When the current generation is full, it becomes the
-/// previous one, and the store drops all values that its records remove. The next rotation can then discard those records.
+/// return the value. To bound its size, the log keeps two generations of records. When the current generation is full, a *rotation* makes
+/// it the previous one. A *sweep* then drops all stored values that match its records, so the next rotation can discard those records.
 ///
 /// Only ``ByteStore`` changes the log (`ByteStore+Tags.swift`). Any thread may read it. Its lock is always the last one taken.
 package final class TagRemovalLog: Sendable {
@@ -66,7 +66,8 @@ package final class TagRemovalLog: Sendable {
 
     /// Whether the result of a load that began at `clock` may be stale, because one of its tags may have been removed since.
     ///
-    /// If the log has discarded any record newer than the load, the tags count as removed, because a sweep only drops stored values.
+    /// If the log has discarded any record that is newer than the load, the answer is `true`. That record may have matched one of the tags,
+    /// and the sweep could not drop the value, because the value was not stored yet.
     package func mayBeRemoved(_ tags: ValueTags, in cache: CacheIndex, loadedAt clock: UInt64) -> Bool {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock, assumeDiscardedMatch: true) }
     }
@@ -84,7 +85,8 @@ package final class TagRemovalLog: Sendable {
         }
     }
 
-    /// Whether the log's previous generation removes one of the tags. If so, the sweep may have passed the key and would miss a new value.
+    /// Whether a record in the previous generation removes one of the tags. Such a value must not be stored, because the sweep for that
+    /// generation may already have passed its key.
     func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64) -> Bool {
         version.rotations > 0
             && state.withLock { state in ValueTags.contains(tags) { state.previous.removes($0, in: cache, clock: clock) } }
@@ -118,7 +120,6 @@ package final class TagRemovalLog: Sendable {
 
     // MARK: Changes, under the maintenance lock
 
-    /// The number of slots in the current generation.
     var slotCount: Int { state.withLock { $0.current.slotCount } }
 
     /// Adds a record. Returns false if the current generation is full.
@@ -186,7 +187,7 @@ package final class TagRemovalLog: Sendable {
 
 /// One generation of a ``TagRemovalLog``. This hash table uses linear probing and has a fixed size, so its memory use is known exactly.
 ///
-/// The table is indexed by the lower half of a tag's hash, because older peers send only that half, and it must match every such tag.
+/// Older peers send only the lower half of a tag's hash. The table is indexed by that half, so that a lookup finds their tags too.
 struct TagRemovalTable: Sendable {
     private struct Slot {
         var tag = HashedTag(rawValue: 0)
@@ -205,7 +206,6 @@ struct TagRemovalTable: Sendable {
 
     var slotCount: Int { slots.count }
 
-    /// The bytes that a table of this size takes from the store's budget.
     static func charge(slotCount: Int) -> Int { slotCount == 0 ? 0 : MallocSize.charge(32 + slotCount * slotBytes) }
 
     func removes(_ tag: HashedTag, in cache: CacheIndex, clock: UInt64) -> Bool {

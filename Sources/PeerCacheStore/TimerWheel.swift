@@ -92,8 +92,8 @@ package struct TimerWheel {
 
     // MARK: Advancing time
 
-    /// Returns whether the wheel needs to advance to `now`. Check this before the first insert, because an empty wheel must first jump to
-    /// the current time, even if that is backwards.
+    /// Returns whether the wheel needs to advance to `now`. An empty wheel may have any time, even one in the future, so check this and
+    /// advance the wheel before the first insert.
     @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
         count == 0 ? now.value != current : isScanning || Int32(bitPattern: now.value &- current) > 0
@@ -128,7 +128,7 @@ package struct TimerWheel {
         }
     }
 
-    /// Detaches the pass's next list. If the level has none left, this moves up a level or ends the pass.
+    /// Starts draining the next list of the current pass. If the level has no list left, this moves up a level or ends the pass.
     private mutating func advance(_ entries: EntryMemory) {
         let lists = unvisited & occupied[level]
         if lists != 0 {

@@ -1,9 +1,10 @@
 internal import PeerCacheCore
 
-/// The eviction watermarks that apply to a cache while its entries are being transferred into a slot.
+/// The eviction watermarks that apply to a cache while another peer transfers its entries into a slot.
 ///
-/// The slot's own watermarks would reject older entries that have yet to arrive. So during the transfer, an entry is checked only against
-/// the sending peer's watermarks and earlier drops of the same key. The slot's watermarks keep rising, and apply again afterwards.
+/// Dropping an entry during a transfer raises the slot's own watermarks, which would then reject older entries that have yet to arrive. So
+/// an incoming entry is checked only against the sending peer's watermarks and against earlier drops of the same key. The slot's own
+/// watermarks keep rising, and apply again after the transfer.
 struct TransferWatermarks: Sendable {
     private struct Transfer {
         let cache: UInt16
@@ -21,7 +22,8 @@ struct TransferWatermarks: Sendable {
         }
     }
 
-    /// The maximum number of drops recorded per slot and cache. Beyond it, the oldest drop raises the watermark of its whole bucket.
+    /// The maximum number of dropped keys that are remembered per slot and cache. When the list overflows, the key with the lowest stamp is
+    /// forgotten, and the watermark of its whole bucket is raised instead.
     private static let droppedMax = 16
     private var slots: [Int: [Transfer]] = [:]  // The dictionary is never iterated.
 
@@ -63,7 +65,6 @@ struct TransferWatermarks: Sendable {
         }
     }
 
-    /// Records that an entry was dropped.
     mutating func raise(hash: UInt32, of cache: UInt16, to stamp: Stamp) {
         if slots.isEmpty { return }
         let slot = Self.bucket(of: hash).slot

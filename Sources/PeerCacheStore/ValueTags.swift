@@ -7,7 +7,7 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     /// Creates a *legacy* tag, which came from an older peer (commit a5176cb). Such peers know only the lower half of the hash.
     package init(legacyHash: UInt32) { rawValue = UInt64(legacyHash) }
 
-    /// Represents a list of tags that is too long to store. Every tag removal in the cache applies to it.
+    /// Replaces a list of tags that is too long to store. A value with this tag is removed when any tag of its cache is removed.
     package static let wildcard = HashedTag(rawValue: .max)
 
     package var legacyHash: UInt32 { UInt32(truncatingIfNeeded: rawValue) }
@@ -24,7 +24,6 @@ package struct HashedTag: Hashable, Comparable, Sendable {
 /// An entry has only four bits for the length of this list. The last tag is therefore repeated until the list has one of the lengths
 /// 0, 1, 2, 3, 4, 6, 8, 12, … 192.
 package struct ValueTags: Hashable, Sendable {
-    /// The maximum number of tags of one value.
     package static let countMax = 192
     package static let tagBytes = 8
     package static let empty = ValueTags()
@@ -56,7 +55,6 @@ package struct ValueTags: Hashable, Sendable {
 
     package var isEmpty: Bool { bytes.isEmpty }
 
-    /// The distinct tags.
     package var tags: [HashedTag] {
         var tags: [HashedTag] = []
         _ = bytes.withUnsafeBytes { bytes in
@@ -74,7 +72,6 @@ package struct ValueTags: Hashable, Sendable {
         bytes.isEmpty || bytes.count == length(ofCode: code(forLength: bytes.count / tagBytes)) * tagBytes
     }
 
-    /// Whether a list has a tag that satisfies the predicate.
     static func contains(_ bytes: UnsafeRawBufferPointer, where predicate: (HashedTag) -> Bool) -> Bool {
         var offset = 0
         while offset + tagBytes <= bytes.count {
@@ -92,7 +89,7 @@ package struct ValueTags: Hashable, Sendable {
     @inline(__always)
     static func length(ofCode code: UInt32) -> Int { code < 2 ? Int(code) : Int((2 | code & 1) &<< (code &>> 1 &- 1)) }
 
-    /// Returns the four-bit code of the shortest list length that fits this many tags, or the highest code if there are too many.
+    /// Returns the four-bit code of the shortest supported length that can hold `length` tags. If none can, returns the highest code.
     @inline(__always)
     static func code(forLength length: Int) -> UInt32 {
         var code: UInt32 = 0

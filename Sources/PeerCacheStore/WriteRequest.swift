@@ -60,9 +60,9 @@ struct WriteRequest {
     }
 }
 
-/// The memory that an unfinished write has allocated. It is kept between attempts, or a large value might never get all its pieces.
+/// The memory that an unfinished write has allocated so far. The write keeps this memory while it releases the lock and retries, because
+/// otherwise a large value might never get all its pieces.
 struct PendingWrite: Sendable {
-    /// The handle of the new entry.
     var entry: UInt32 = 0
     /// The only or first chunk.
     var chunk: UInt32 = 0
@@ -76,6 +76,7 @@ enum WriteStep: Sendable {
     case done(WriteResult, Stamp)
     /// The shard has evicted as much as it may without releasing its lock. The caller must retry.
     case retry
-    /// Another shard must free a page, starting with `donor`. Nothing was stamped or stored, but this shard may have evicted entries.
+    /// The caller must free a page in another shard, trying `donor` first. Nothing was stamped or stored, but entries may have been
+    /// evicted.
     case blocked(donor: Int)
 }

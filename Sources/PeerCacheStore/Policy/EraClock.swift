@@ -1,8 +1,8 @@
 /// A coarse clock for approximate LRU. A new *era* begins every `entries / 16` inserts, where `entries` is the shard's entry count. An
 /// entry records the era in which it last moved to the front of its list, so further hits in that era need no write.
 ///
-/// Eras are measured in inserts because the order only matters when entries are inserted. With a fixed time interval, LRU would degrade to
-/// FIFO whenever all entries are replaced within that interval.
+/// Eras are measured in inserts because the order only matters when an insert has to evict something. If an era were a fixed time interval,
+/// a busy cache could replace all its entries within one era. Hits would then never move an entry, and LRU would degrade to FIFO.
 package struct EraClock {
     package private(set) var era: UInt8 = 0
     private var inserts = 0

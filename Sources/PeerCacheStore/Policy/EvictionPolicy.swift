@@ -9,7 +9,9 @@ package enum PolicyKind: Hashable, Sendable, CaseIterable {
 /// Orders a set of entries and chooses which one to evict when memory is needed.
 ///
 /// The policy does not own the entries. The store reports each event under its lock, and passes the current era (``EraClock``) and an
-/// accessor for the entries. Only ``resize(_:)`` allocates. This is not an enum, because payloads cannot be mutated in place.
+/// accessor for the entries. Only ``resize(_:)`` allocates.
+///
+/// This is a struct instead of an enum with a case for each algorithm, because an enum's payload cannot be mutated in place.
 package struct EvictionPolicy: ~Copyable {
     package let kind: PolicyKind
     /// The list for ``PolicyKind/lru``. Unless `movesOnEveryHit` is set, an entry moves to the front at most once per ``EraClock`` era, so
@@ -35,7 +37,6 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// The total cost of the entries in the lists.
     package var cost: Int {
         switch kind {
         case .lru: lru.cost
@@ -115,7 +116,6 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// Discards the initial size estimate, so that the sketch can shrink to fit the current entries.
     package mutating func resetSizeEstimate() { tinyLFU.resetSizeEstimate() }
 
     /// Updates the list links after an entry has been relocated to `handle`.

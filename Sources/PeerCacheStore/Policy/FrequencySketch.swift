@@ -7,7 +7,7 @@ struct FrequencySketch: ~Copyable {
     private static let wordsPerLine = 8
     private static let linesPerSlice = 64
     private static let resetMask: UInt64 = 0x7777_7777_7777_7777
-    /// The counters are halved after this many increments per word. The increment count is halved along with them.
+    /// When `increments` reaches this number times the sketch's word count, all counters are halved, and so is `increments`.
     private static let incrementsPerWord = 10
 
     private var table = LineTable()
@@ -21,7 +21,7 @@ struct FrequencySketch: ~Copyable {
     /// Whether the sketch has no memory. Every frequency is 0 then.
     var isEmpty: Bool { table.lines == 0 }
 
-    /// Returns an estimate in `0...15`, which saturates but never undercounts the uses since the last halving. It reads one cache line.
+    /// Estimates a key's recent uses from one cache line. Up to a cap of 15, the result includes all uses since the last halving.
     @inline(__always)
     func frequency(_ hash: UInt32) -> Int {
         guard !isEmpty else { return 0 }
@@ -94,8 +94,8 @@ struct FrequencySketch: ~Copyable {
         return (row &* 2 &+ Int(byte & 1), UInt64(byte &>> 1 & 15) &* 4)
     }
 
-    /// Halves the counters in the next 4 KiB. Until all counters are halved, some keys weigh twice as much as others. That is harmless,
-    /// because each increment halves one slice of about 500 entries, so the imbalance is brief.
+    /// Halves the counters in the next 4 KiB, which cover about 500 entries. Until the whole sketch is halved, some keys count twice as
+    /// much as others. That is harmless, because every increment calls this method, so the halving finishes quickly.
     private mutating func halveSlice() {
         let end = min(halvingNext &+ Self.linesPerSlice, halvingEnd)
         while halvingNext < end {

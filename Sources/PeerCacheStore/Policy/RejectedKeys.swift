@@ -18,7 +18,7 @@ struct RejectedKeys {
         words[word] = words[word] & ~(0xFFFF &<< shift) | record &<< shift
     }
 
-    /// Returns the ``EraClock`` eras since a key's last use, or `nil` if it has no record. The false positive rate is 1 in 1,000.
+    /// Returns how many ``EraClock`` eras ago a key was last used, or `nil` if it has no record. One key in 1,000 matches a wrong record.
     func age(_ hash: UInt32, era: UInt8) -> UInt8? {
         let (word, shift, tag) = Self.position(hash), record = words[word] &>> shift & 0xFFFF
         return record &>> Self.eraBits == tag ? (era &- UInt8(truncatingIfNeeded: record)) & Self.eraMask : nil

@@ -1,9 +1,11 @@
 /// The W-TinyLFU eviction policy (Einziger et al., "TinyLFU", ACM TOS 2017). As in S3-FIFO (Yang et al., "FIFO Queues are All You Need for
 /// Cache Eviction", SOSP 2023), a hit does not move an entry. Instead, a used entry is requeued when it reaches the back.
 ///
-/// New entries start in a window, whose size adapts to the hit ratio (``WindowClimber``). To enter the main queue, an entry must have been
-/// used more often than that queue's oldest idle entry. This admission filter is off while the working set changes (``WorkingSetShift``).
-/// The policy has no fixed capacity, so it takes the total cost at which memory last ran out as its capacity.
+/// New entries start in a queue called the *window*, whose size adapts to the hit ratio (``WindowClimber``). An entry moves on to the main
+/// queue only if it was used more often than the entry that it would evict there. This *admission filter* is off while the working set
+/// changes (``WorkingSetShift``).
+///
+/// The policy is not told its capacity. It uses the total cost of its entries at the time when memory last ran out.
 struct TinyLFU: ~Copyable {
     /// The maximum number of entries examined to find a victim. At this limit, even a recently used entry may be evicted.
     static let scanMax = 256
@@ -16,7 +18,7 @@ struct TinyLFU: ~Copyable {
     private var sketch = FrequencySketch()
     private var rejected = RejectedKeys()
     private var shift = WorkingSetShift()
-    /// The sketch is sized for this many entries from the start, because growing it later copies each line's counts to unrelated keys.
+    /// The sketch is sized for this many entries from the start, because growing a sketch makes unrelated keys inherit each other's counts.
     private var entriesExpected: Int
 
     init(entriesExpected: Int) { self.entriesExpected = entriesExpected }
@@ -126,7 +128,7 @@ struct TinyLFU: ~Copyable {
                 continue
             }
             if !isLast, mainVictim != 0, requeueIfUsed(mainVictim, era: era, entries) { continue }
-            // If the main queue is too large and the window has room, move `mainVictim` there, to compete for admission again.
+            // If the main queue is too large and the window has room, move `mainVictim` to the window to compete for admission again.
             guard mainVictim != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(mainVictim) <= windowMax else {
                 return mainVictim
             }

@@ -10,10 +10,9 @@ struct WindowClimber {
     /// A change in the hit ratio of this size indicates a new workload.
     private static let restartThreshold = 0.05
     private static let requestsPerEntry = 10
-    /// A measurement period is sized for at least this many entries, because noise in shorter periods would keep restarting the search.
+    /// A measurement lasts `max(entriesMin, entries) * requestsPerEntry` requests. In shorter ones, noise would keep restarting the search.
     private static let entriesMin = 400
 
-    /// The window's fraction of the total capacity.
     private(set) var windowFraction = 0.08
     private var step = Self.stepMax
     private var hits = 0
@@ -37,7 +36,6 @@ struct WindowClimber {
         if hits &+ misses >= max(Self.entriesMin, entries) &* Self.requestsPerEntry { climb() }
     }
 
-    /// Ends a measurement period and adjusts the window's share.
     private mutating func climb() {
         let ratio = Double(hits) / Double(hits &+ misses)
         let change = ratio - (lastRatio ?? ratio)
