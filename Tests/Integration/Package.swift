@@ -4,7 +4,7 @@ import PackageDescription
 
 // Tests that need real processes, the programs that they start, and the fuzz targets. The script `run` builds and runs them.
 
-// These are the traits of `Tests/run`, so that both packages can share one build of the dependencies.
+// Enable the same traits as `Tests/run`, so that this package and the main package can share one build of the dependencies.
 var traits: Set<Package.Dependency.Trait> = ["Hummingbird", "Node", "SwiftProtobuf", "TLS", "Tracing", "Zstd"]
 #if !os(macOS)
 traits.insert("Lua")

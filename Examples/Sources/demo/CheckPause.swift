@@ -3,8 +3,8 @@ import Synchronization
 
 /// Check (h) pauses an owner while its counters are being incremented. No acknowledged increment may be lost or counted twice.
 ///
-/// The other instances declare the owner dead and take over its counters. The paused instance keeps receiving requests, so when it resumes
-/// it has both stale counters and increments to apply to them.
+/// The other instances declare the owner dead and take over its counters. Meanwhile, requests queue up at the paused instance. When it
+/// resumes, it must not apply those increments to its own counters, which are now stale.
 struct CheckPause: Check {
     let letter = "h"
     let name = "an owner is paused for ten seconds while counters are incremented"
@@ -28,8 +28,8 @@ struct CheckPause: Check {
             owner.pause()
             defer { owner.resume() }
             try await Task.sleep(for: Self.pause / 2)
-            // Wait for the takeover, which can extend the pause on a busy machine. Without it, the owner's counters would never become
-            // stale.
+            // Keep the owner paused until the other instances have taken over its counters, even if that takes longer on a busy machine.
+            // Otherwise the owner's counters would never become stale.
             try await load.waitForIncrements(through: Array(shops.dropFirst()), "during the pause")
             try await Task.sleep(until: start + Self.pause)
         }
@@ -80,7 +80,8 @@ private struct Tally {
     var indeterminate = 0
     var errors: [String] = []
 
-    /// A lower bound on the lost increments. Repeated results reveal a loss even if an indeterminate increment makes up for it.
+    /// A lower bound on the number of lost increments. If two increments returned the same count, one was lost. The final count alone could
+    /// hide that loss, because an increment with an unknown outcome may have been applied.
     func lost(finalCount: Int) -> Int { results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count }
 
     /// A lower bound on the increments that were applied twice or were applied despite being rejected.

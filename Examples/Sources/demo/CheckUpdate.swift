@@ -11,7 +11,8 @@ struct CheckUpdate: Check {
     private static let updates = 30
     /// The number of reads through each instance before an update, which populate the near caches.
     private static let readsBefore = 5
-    /// The longest acceptable staleness. It is a quarter of `CacheOptions.nearFor`, so an instance that misses the invalidation exceeds it.
+    /// How long an instance may keep returning the old product. An instance that misses the invalidation does so until
+    /// `CacheOptions.nearFor` has passed. The limit is a quarter of that time, so such an instance fails the check.
     private static let stalenessMax = Duration.milliseconds(250)
     private static let timeout = Duration.seconds(5)
 

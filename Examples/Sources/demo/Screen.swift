@@ -48,7 +48,7 @@ final class Screen: Sendable {
         table.withLock { $0 = [] }
     }
 
-    /// Prints an object as one line of JSON, even in silent mode.
+    /// Prints an object as one line of JSON, even if `isQuiet` is set.
     func print(object: some Encodable) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

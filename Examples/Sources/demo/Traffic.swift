@@ -4,8 +4,8 @@ import Synchronization
 
 /// The background load generator. It reads products from all running shops at a fixed total rate, following a Zipf distribution.
 ///
-/// Each caller has one connection to one shop and sends one request at a time. A slow shop receives fewer requests than planned, because
-/// its callers make up for at most one second of backlog.
+/// Each caller has one connection to one shop and sends one request at a time. A caller that falls behind schedule catches up by at most
+/// one second, so a slow shop receives fewer requests than planned.
 final class Traffic: Sendable {
     private let zipf: Zipf
     private let seed: UInt64

@@ -53,9 +53,10 @@ struct ShopCommand: AsyncParsableCommand {
             },
             logger: logger)
 
-        // Services stop in reverse order, so the peer is still running while the server answers its last requests. If one service ends,
-        // with or without an error, the others shut down gracefully in the same order. By default they would be cancelled, and the peer
-        // could not hand off its entries.
+        // Services stop in reverse order, so the peer is still running while the server answers its last requests.
+        //
+        // When one service ends or fails, shut the other down gracefully. By default it would be cancelled, and a cancelled peer cannot
+        // hand off its entries.
         let services = [peer as any Service, server].map {
             ServiceGroupConfiguration.ServiceConfiguration(
                 service: $0, successTerminationBehavior: .gracefullyShutdownGroup, failureTerminationBehavior: .gracefullyShutdownGroup)

@@ -60,9 +60,11 @@ struct ShopRoutes: Sendable {
         return ids.compactMap { found[$0] }
     }
 
-    /// Saves a product. This uses `invalidate` rather than `set`, because two instances that save the same product concurrently could
-    /// update the cache and the database in different orders. Every instance would then serve the wrong product until the entry expires. An
-    /// invalidation leaves no value that could be wrong, and it keeps any load that started earlier from storing its result.
+    /// Saves a product to the database and then invalidates it in the cache.
+    ///
+    /// Calling `set` would be unsafe. If two instances save the same product at once, the database could keep one version and the cache the
+    /// other. Every instance would then serve the wrong product until the entry expires. `invalidate` stores no value that could be wrong,
+    /// and it keeps any load that started earlier from storing its result.
     private func put(_ request: Request, _ context: ShopContext) async throws -> EditedResponse<Product> {
         let id = try productID(context)
         let product = try await request.decode(as: ProductBody.self, context: context).product(id: id)

@@ -1,6 +1,6 @@
 /// The simulators' queue of future events, ordered by time and then by insertion order.
 ///
-/// The binary heap holds only small keys and the payloads are in a separate slab, so that sifting moves just 24 bytes per entry.
+/// The payloads are stored outside the binary heap. Reordering the heap then moves only a 24-byte key per entry, not a whole payload.
 struct EventQueue<Payload> {
     private struct Key {
         var time: Int64

@@ -38,8 +38,9 @@ private let binaryLogarithms: [UInt64] = (0..<256).map { index in
 extension SeededRandom {
     /// Returns an exponentially distributed value without using floating point.
     ///
-    /// It computes −ln of a uniform number from the position of the leading one bit and the next eight bits. The resulting steps of 1/256
-    /// octave are finer than any protocol rule can distinguish.
+    /// The negative logarithm of a uniform random number is exponentially distributed. This method approximates the logarithm from the
+    /// position of the number's leading one bit and the next eight bits. That gives 256 distinct results per power of two, which is finer
+    /// than any protocol rule can distinguish.
     package mutating func exponential(mean: Int64) -> Int64 {
         if mean <= 0 { return 0 }
         let bits = next() | 1

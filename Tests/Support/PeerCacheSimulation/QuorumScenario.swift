@@ -26,11 +26,12 @@ package struct QuorumScenario: Sendable {
         case onePhaseStamp
         /// A retried write gets a new stamp.
         case restampOnRefusal
-        /// A read returns a value before enough voters have stored it, and either skips the write-back or does not wait for it.
+        /// A read must write the value that it found back to enough voters before it returns. These mutants skip that write-back, or start
+        /// it but return without waiting.
         case noWriteBack, lateWriteBack
         /// A loaded value is stamped when the load ends instead of when it starts.
         case leaseAtEnd
-        /// Responses are counted even if they were given under a different placement.
+        /// The caller counts responses towards its quorum even if the voters sent them under a different placement.
         case acksSurviveRestart
         /// A write counts a voter towards its quorum even though the voter could not keep the value.
         case countsForgottenAcks
@@ -39,7 +40,7 @@ package struct QuorumScenario: Sendable {
 
         /// Evicting an entry does not raise the eviction watermark.
         case dropWithoutFloor
-        /// A peer keeps its local entry even though the sender of a transfer batch has evicted a newer entry for the key.
+        /// A peer that merges a transfer batch keeps its own entry for a key, even though the sender had a newer entry and evicted it.
         case blindFloorMerge
         /// If there is no room for a new value, the older value stays in the store.
         case keepOldOnRefusedStore
@@ -52,13 +53,13 @@ package struct QuorumScenario: Sendable {
         case syncFromOne
         /// A new voter starts voting as soon as enough of the slot's current voters have the same placement.
         case placementCheckOnly
-        /// A voter that answers a seal (a new voter's fencing request) does not record that the sender may now vote.
+        /// A voter responds to a seal (a new voter's request to take over) but does not record that the new voter may now vote.
         case openListsKept
-        /// A new voter fences only a majority of the former voters, although a write may have completed on the remaining voters alone.
+        /// A new voter seals only a majority of the former voters. It can then miss a write that only the other former voters stored.
         case sealQuorumIsMajority
         /// Two placements with the same members are treated as identical.
         case idWithoutHistory
-        /// A peer that never voted as a member of a voter list still reports on the earlier voter lists as if it had.
+        /// A peer that was assigned to a slot but never voted on it responds to seals as if it had voted.
         case nonVotersSpeak
         /// A peer that releases a slot does not remember which voters took it over.
         case forgetsSuccessors

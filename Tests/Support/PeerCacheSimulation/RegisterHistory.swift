@@ -1,6 +1,8 @@
-/// Records the operations on one key and checks that they are linearizable for a register that may lose its value at any time.
+/// Records the operations on one key and checks that they are linearizable. The key is modelled as a register that may lose its value at
+/// any time, because a cache may evict it.
 ///
-/// The check is a depth-first search that memoizes (completed operations, value). See Wing and Gong, "Testing and Verifying Concurrent
+/// The check is a depth-first search for a valid order of the operations. To avoid repeating work, it remembers each state that it has
+/// visited, where a state is the set of completed operations and the current value. See Wing and Gong, "Testing and Verifying Concurrent
 /// Objects", 1993, and Lowe, "Testing for Linearizability", 2017.
 package struct RegisterHistory: Sendable {
     package enum Action: Hashable, Sendable {
@@ -30,8 +32,8 @@ package struct RegisterHistory: Sendable {
         var value: Int?
     }
 
-    /// Whether every hit is consistent with some order in which each event takes effect between its start and its end. This is always false
-    /// for more than 63 events.
+    /// Whether the events can be put in an order that explains every hit, with each event taking effect between its start and its end. A
+    /// history of more than 63 events cannot be checked and always fails.
     package var isLinearizable: Bool {
         guard events.count < 64 else { return false }
         let completed = events.indices.reduce(UInt64(0)) { events[$1].end < .max ? $0 | 1 << UInt64($1) : $0 }

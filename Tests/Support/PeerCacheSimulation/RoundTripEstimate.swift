@@ -1,7 +1,7 @@
-/// Computes the retransmission timeout as Linux does in `tcp_rtt_estimator`: the smoothed round-trip time plus four mean deviations, with a
-/// deviation that decays slowly.
+/// Computes TCP's retransmission timeout as Linux does in `tcp_rtt_estimator`. The timeout is the smoothed round-trip time plus four times
+/// the mean deviation. The deviation decays slowly.
 ///
-/// A lost acknowledgement inflates the next sample, so under heavy loss the timeout is far above its minimum of 200 ms.
+/// A lost acknowledgement makes the next round trip look longer, so under heavy loss the timeout is far above its minimum of 200 ms.
 struct RoundTripEstimate {
     private static let least: Int64 = 200_000_000
     static let timeoutMax: Int64 = 120_000_000_000

@@ -64,7 +64,8 @@ package struct ScriptedQuorum {
     package mutating func addPeer() throws -> Int { try quorum.addPeer() }
 
     /// Delivers messages and advances time so that `peers` can establish who votes.
-    /// - Parameter droppingSealsFrom: Peers that respond to seals, but whose own seals are not delivered.
+    /// - Parameter droppingSealsFrom: Peers whose seals (requests to take over as a voter) are not delivered. These peers still respond to
+    ///   the seals of other peers.
     package mutating func settle(_ peers: [Int], droppingSealsFrom: [Int] = []) {
         for _ in 0..<20 {
             run { $0.operation == nil && $0.isAmong(peers) && !($0.kind == .seal && droppingSealsFrom.contains($0.from)) }
@@ -72,7 +73,8 @@ package struct ScriptedQuorum {
         }
     }
 
-    /// Returns the peers in the slot's order of preference. The slot's voters are the first peers in this order that are members.
+    /// Returns the peers in the order in which the placement prefers them for the test's slot. To find the slot's voters, skip the peers
+    /// that are not members and take the first of the rest.
     package static func order(of count: Int) throws -> [Int] {
         let quorum = try ScriptedQuorum(peers: count).quorum
         var order: [Int] = []
@@ -153,7 +155,8 @@ package struct ScriptedQuorum {
     /// Makes the operation time out.
     package mutating func timeOut(_ id: Int) { quorum.giveUp(id) }
 
-    /// Runs a write whose stamp query reaches only `queried` and whose value reaches only `reached`. Its other messages stay in flight.
+    /// Runs both phases of a write: the query for the latest stamp, which only `queried` receive, and the value, which only `reached`
+    /// receive. Messages to other peers stay in flight.
     @discardableResult package mutating func set(
         _ value: Int?, key: Int = 0, at caller: Int, asking queried: [Int], reaching reached: [Int]? = nil, ttlMilliseconds: Int? = nil
     ) -> Int {

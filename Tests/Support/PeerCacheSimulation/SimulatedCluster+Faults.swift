@@ -3,7 +3,8 @@ internal import PeerCacheTestTools
 
 /// Fault injection.
 extension SimulatedCluster {
-    /// How long after a fault the affected process may still be declared dead, because a declaration may already be in progress.
+    /// How long after a fault ends the checks still allow the affected process to be declared dead. The other peers may have started to
+    /// declare it dead during the fault.
     static let excusedAfter: Int64 = 30_000_000_000
 
     /// Injects a fault now, and reverts it later if it has a duration. Returns false if the fault had no target.
@@ -59,7 +60,7 @@ extension SimulatedCluster {
 
     private func performAtProxy(_ fault: Fault) -> Bool {
         switch fault {
-        // With two peers, each is the other's only observer and cannot distinguish a broken path from a crash.
+        // In a cluster of two, no third peer can confirm a failure, so a refused connection looks the same as a crash.
         case .refuseInbound(_, let duration) where scenario.peers == 2, .refuseOutbound(_, let duration) where scenario.peers == 2,
             .refuseBoth(_, let duration) where scenario.peers == 2:
             for seat in disturbedUntil.indices { disturb(seat, for: duration) }
@@ -91,8 +92,7 @@ extension SimulatedCluster {
         return true
     }
 
-    /// Whether the cluster is so small that a single broken link may get a live member declared dead, because each member has few
-    /// observers.
+    /// Whether the cluster is so small that few peers monitor each member. One broken link can then get a live member declared dead.
     private var isSmall: Bool { scenario.peers < 5 }
 
     /// Allows the seat's process to be declared dead without a violation, for `duration` plus ``excusedAfter``.

@@ -108,7 +108,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// Checks that incarnations and the statuses `leaving` and `left` originate from the member itself.
+    /// Checks that a member's incarnation, and its status if that is `leaving` or `left`, were announced by the member itself. No other
+    /// peer may make them up.
     private func checkProvenance(_ member: Member, at peer: SimulatedPeer) {
         guard let number = numbers[member.record.id] else {
             return recordViolation("peer \(peer.number) knows a member that never started")
@@ -131,11 +132,11 @@ extension SimulatedCluster {
         heal()
         let healed = advance(upTo: scenario.healLimit, step: 250_000_000) { $0.agrees }
         if healed == nil { recordViolation("views differ \(scenario.healLimit / 1_000_000_000) s after the network healed") }
-        // The views must still agree after all timers from the last faults have fired, without further deaths in between.
+        // Let the timers that the last faults started fire, and check that they do not get another member declared dead.
         advance(by: 20_000_000_000)
         if healed != nil, !agrees { recordViolation("views diverged again after converging") }
-        // Wait for pending suspicions to expire. If the suspected member never hears of a suspicion, that takes up to 18 s, or 8 times as
-        // long on a peer with poor local health.
+        // Wait for pending suspicions to expire. A member that never hears that it is suspected cannot refute the suspicion, which then
+        // lasts up to 18 s. A peer with poor local health waits up to 8 times as long.
         if present.contains(where: { !peers[$0].machine.isQuiescent }) {
             _ = advance(upTo: 150_000_000_000, step: 250_000_000) { cluster in
                 cluster.present.allSatisfy { cluster.peers[$0].machine.isQuiescent }

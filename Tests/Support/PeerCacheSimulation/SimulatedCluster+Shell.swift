@@ -217,7 +217,8 @@ extension SimulatedCluster {
         for message in messages where peer.isUp { input(.message(message, from: sender, on: connection), to: peer) }
     }
 
-    /// Merges the frame's clock, as the library does, and then decodes the frame. Returns no messages if the codec rejects it.
+    /// Advances the peer's clock to the sender's, as the library does, and then decodes the frame. Returns no messages if the frame is
+    /// invalid.
     private func decoded(_ frame: UnsafeRawBufferPointer, for peer: SimulatedPeer) -> [GossipMessage] {
         if let clock = WireDecoder.clock(of: frame) {
             _ = peer.clock.merge(clock, wallMilliseconds: wallMilliseconds(peer.seat), offsetMillisecondsMax: 10_000)

@@ -12,7 +12,8 @@ package final class SimulatedCluster {
     let network: SimulatedNetwork
     /// All processes that have ever run, in start order. A process's number is its index here.
     private(set) var peers: [SimulatedPeer] = []
-    /// The number of the first process with each ID. `cloned` holds the IDs that a clone also used. Neither is iterated.
+    /// Maps each ID to the number of the first process that used it. `cloned` holds the IDs that a clone also used. To keep runs
+    /// deterministic, neither is iterated.
     var numbers: [PeerID: Int] = [:]
     var cloned: Set<PeerID> = []
     var seats: [PeerAddress: Int] = [:]  // Never iterated, to keep runs deterministic.
@@ -41,7 +42,7 @@ package final class SimulatedCluster {
     var effects: [GossipMachine.Effect] = []
     private var actions: [(SimulatedCluster) -> Void] = []
     let decoder = WireDecoder()
-    /// For each seat, the time until which its process may be declared dead without a violation, because of a recent fault.
+    /// For each seat, the end of the grace period after its latest fault. Until then, declaring its process dead is not a violation.
     var disturbedUntil: [Int64] = []
 
     static let wallStart: UInt64 = 1_700_000_000_000
@@ -167,7 +168,7 @@ package final class SimulatedCluster {
     package func number(of id: PeerID) -> Int? { numbers[id] }
     package func isPaused(_ number: Int) -> Bool { peers[number].isPaused }
 
-    /// Whether the cluster has converged: all member tables have the same digest, and each places exactly the running processes.
+    /// Whether the cluster has converged: all member tables have the same digest, and they assign slots to exactly the running processes.
     package var agrees: Bool {
         let present = present
         guard let first = present.first else { return true }

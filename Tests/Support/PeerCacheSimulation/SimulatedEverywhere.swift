@@ -23,10 +23,10 @@ package struct SimulatedEverywhere {
         var version = 0
         /// The value that this instance sends to others.
         var sharedValue = Value(version: 0, schema: 0)
-        /// A number that stands for the fields of the value's type. For every fourth seed, it differs between instances, as during a
+        /// Stands for the fields of the value's type. In one run out of four, instances have different schemas, as they may during a
         /// deploy.
         var schema = 0
-        /// An increasing state number for each member, which is even if the member is present and odd if it is gone.
+        /// The member table. Each member has a counter that increases when its state changes: even means present, and odd means gone.
         var table: [PeerID: Int] = [:] { didSet { members = nil } }
         /// The member list, derived lazily from `table`.
         var members: EverywhereMachine.Members?
@@ -46,7 +46,8 @@ package struct SimulatedEverywhere {
     private struct Call {
         var from: Int, to: Int
         var stamp: Stamp, digest: UInt64
-        /// The ID of an incoming call that the sender put on hold to make this call. The sender answers it when this call completes.
+        /// If the sender made this call in order to answer a call that it had received, the ID of the received call. The sender answers the
+        /// received call when this call completes.
         var answers: UInt64?
         var isRetry = false
     }
@@ -83,7 +84,7 @@ package struct SimulatedEverywhere {
     /// The first failed check, or nil if there is none.
     package private(set) var problem: String?
     package private(set) var loads = 0, confirmed = 0, kills = 0, cuts = 0
-    /// The number of kills at which only some of the other instances had received the new value.
+    /// How often an instance was killed when its reloaded value had reached some of the other instances, but not all.
     package private(set) var partialReloads = 0
 
     package init(seed: UInt64, mutant: Mutant? = nil) {
@@ -148,7 +149,8 @@ package struct SimulatedEverywhere {
 
     private func index(of id: PeerID) -> Int? { indexByID[id] }
 
-    /// Marks members that have long been unreachable as gone, refutes this peer's own death, and sends the table to a random member.
+    /// Runs one round of gossip. The peer marks members as gone if they have long been unreachable, and marks itself as present if others
+    /// have reported it gone. It then sends its table to a random member.
     private mutating func gossip(_ index: Int) {
         let table = peers[index].table, ids = table.keys.sorted()
         for id in ids where table[id]! % 2 == 0 && id != peers[index].id {
@@ -174,8 +176,8 @@ package struct SimulatedEverywhere {
         queue.push(.gossip(index), at: now + random.duration(40...120) * Self.millisecond)
     }
 
-    /// Merges a received member table. Like the library, it ignores a report that a reachable member is dead, because a peer that was
-    /// partitioned reports all other members as dead.
+    /// Merges a received member table. A peer that was cut off reports all other members as dead, so, as in the library, the receiver
+    /// ignores such a report for any member that it can still reach.
     private mutating func merge(_ table: [PeerID: Int], _ to: Int) {
         let accepted = table.filter { id, state in state % 2 == 0 || id == peers[to].id || !(index(of: id).map { reaches(to, $0) } ?? false)
         }
@@ -364,7 +366,8 @@ package struct SimulatedEverywhere {
     }
 
     private mutating func recordVisible(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
-        // A value may only be replaced by an older version if the two loads started within the clock skew of each other.
+        // Clock skew can give an earlier load the higher stamp, so an older version may replace a newer one. That is only acceptable if the
+        // two loads started within the maximum skew of each other.
         if version < peers[index].version, loadStartTimes[before]! - loadStartTimes[stamp]! > 400 * Self.millisecond {
             fail("an instance reverted to an older value")
         }

@@ -63,7 +63,8 @@ extension SimulatedNetwork {
         }
     }
 
-    /// Counts the bytes of standalone ACK packets on lossless links. An ACK is counted only if no data is sent back within 40 ms.
+    /// Adds acknowledgement packets to the traffic total on lossless links. If the receiver sends data within 40 ms, that data carries the
+    /// acknowledgement and no extra packet is counted.
     private func accountForDelayedAck(_ stream: SimulatedStream, _ end: Int, isSending: Bool) {
         if let unacknowledgedSince = stream.endpoints[end].unacknowledgedSince, time - unacknowledgedSince > Self.acknowledgeDelay {
             wireBytes += Int64(Self.headerBytes)

@@ -64,9 +64,9 @@ final class SimulatedNetwork {
         case timer(Timer)
     }
 
-    /// The overhead of IP and TCP headers with timestamps per packet, and of a TLS record with its length prefix, in bytes.
+    /// The bytes that IP and TCP headers (with timestamps) add to each packet, and that TLS and the length prefix add to each payload.
     static let headerBytes = 52, recordBytes = 26
-    /// The size of the IP and UDP headers, which other libraries' figures include for each message.
+    /// The size of the IP and UDP headers. It is added to each message because the figures of other gossip libraries include it too.
     static let messageOverhead = 28
 
     private(set) var time: Int64 = 0

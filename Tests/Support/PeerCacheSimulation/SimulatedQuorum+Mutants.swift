@@ -5,7 +5,7 @@ internal import PeerCacheStore
 /// Injects bugs into the voters. They run the library's unmodified `VoterMachine`, so the simulator tampers with its inputs, outputs and
 /// state.
 extension SimulatedQuorum {
-    /// The quorum scheme that the voter machines are configured with.
+    /// The quorum sizes that the voter machines are configured with.
     var voterQuorumSizes: QuorumSizes {
         var scheme = scenario.quorumSizes
         guard scenario.mutant == .sealQuorumIsMajority else { return scheme }

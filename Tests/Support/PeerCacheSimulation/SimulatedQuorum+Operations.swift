@@ -241,8 +241,8 @@ extension SimulatedQuorum {
         schedule(.timeOut(id, attempt: operations[id].attempt, isLast: false), at: now + 8_000_000)
     }
 
-    /// Performs one step of taking a lease. Every request carries the caller's clock, so a voter that has responded only generates stamps
-    /// above the lease.
+    /// Performs one step of announcing a lease to the voters. Each request carries the caller's clock, which advances the voter's clock.
+    /// Any stamp that the voter creates afterwards is therefore higher than the lease.
     private mutating func performLeaseStep(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
         case .query(let voters): query(id, voters)
@@ -310,7 +310,7 @@ extension SimulatedQuorum {
             }
             return false
         case .noQuorum:
-            // A loaded value may only be stored under the placement of its lease, so do not retry.
+            // Do not retry storing a loaded value. Its lease is only valid under the placement in which the lease was taken.
             if case .load = operations[id].work { return false }
             schedule(.retry(id, attempt: operations[id].attempt), at: now + 8_000_000)
             return false

@@ -3,7 +3,8 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Simulates anti-entropy between voters. Repairs also run between voters whose data is equal, and may arrive arbitrarily late.
+/// Simulates anti-entropy, in which voters repair each other's data. A simulated repair may run even if the two voters have the same data,
+/// and its messages may arrive arbitrarily late.
 extension SimulatedQuorum {
     /// Makes a random voter fetch a bucket from another voter, as the library does when two digest comparisons have found a difference.
     mutating func repair() {

@@ -52,7 +52,8 @@ extension SimulatedReplicas {
             } else {
                 send(caller, index, .write(id, key: operation.key, row: operation.row, seen: nil))
             }
-        // Replicas may return stale values on behalf of an unresponsive owner, so the simulator does not read from them.
+        // The library would now read from the replicas because the owner is unresponsive. Such a read may be stale, so the simulator treats
+        // it as a miss.
         case .readReplicas: resumeCaller(id, after: .missedAtReplicas(wasOwnerConnected: true))
         case .wait(_, let nanoseconds): queue.push(.pollCaller(id), at: now + min(nanoseconds, Self.pollInterval))
         case .load where operation.use == .read: end(id)

@@ -24,10 +24,11 @@ extension SimulatedReplicas {
     /// The time in nanoseconds after which a replicated write has either arrived or been reported as missed.
     private static let replicationDelayMax: Int64 = 10_000_000
 
-    /// Stops the checks from expecting writes that only the crashed peer had. They then expect the newest write that a live peer knows.
+    /// Updates the checks' expectations after a crash. If only the crashed peer had a key's latest write, the checks now expect the newest
+    /// write that a live peer has.
     ///
-    /// Losing a fully replicated write in one crash is reported as a failure. The exception is a crash while slots are moving, because old
-    /// replicas may be released before new replicas exist.
+    /// One crash must not lose a write that was fully replicated, so this method reports such a loss as a failure. The loss is allowed if
+    /// slots were moving at the time, because the old replicas may have dropped their data before the new replicas received it.
     mutating func discardLostWrites(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in durableStamps.indices where durableStamps[key] > .zero {
@@ -77,20 +78,21 @@ extension SimulatedReplicas {
             guard let any = table.placed.first else { return }
             let replicaIndices = replicas(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
             let stamps = replicaIndices.map { storedEntry($0, key)?.stamp }
-            // Replicas may hold different tombstones for a key if a removal was silently lost, because anti-entropy skips entries near the
-            // eviction watermark.
+            // If a replica missed a removal without anyone noticing, the replicas may end up with different tombstones for the key.
+            // Anti-entropy does not repair this, because it skips entries near the eviction watermark.
             let differOnlyInRemovals = scenario.silentLosses > 0 && replicaIndices.allSatisfy { storedEntry($0, key)?.row == nil }
             if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals {
                 problem = "key \(key): replicas \(replicaIndices) differ: \(stamps)"
             }
-            // With `ackedBy: 1`, an owner that is cut off loses its last writes. The caller's journal must still remove the older values.
+            // With `ackedBy: 1`, an owner that is cut off loses its last writes. The values that those writes replaced must not come back,
+            // so each caller keeps a journal of its writes and removes the older values.
             for (replica, stamp) in zip(replicaIndices, stamps) where scenario.sessions == 0 {
                 // The journal replaces a lost write with a tombstone whose stamp is just below the write's, so accept that stamp too.
                 guard let stamp,
                     stamp < (scenario.splits || scenario.pauses ? acknowledgedStamps[key].predecessor : acknowledgedStamps[key])
                 else { continue }
-                // A value may expire or be removed by tag before a repair delivers it to a replica, and likewise before a merge. That
-                // replica keeps an older tombstone, which is harmless because all replicas then return a miss.
+                // A replica that missed a write normally gets it from a repair, or when a partition heals. If the value expires or is
+                // removed by tag before then, the replica keeps its older tombstone. That is harmless, because all replicas return a miss.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
                 if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
                 problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(acknowledgedStamps[key]) was acknowledged"

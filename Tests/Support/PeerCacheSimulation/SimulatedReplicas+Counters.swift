@@ -1,9 +1,10 @@
 import PeerCacheCore
 internal import PeerCacheTestTools
 
-/// Simulates counters and sessions, which are keys without a data source. Counters are incremented by `update`, and every acknowledged
-/// increment must count exactly once. A session is a counter that is incremented once (the login) and then only read until it is removed
-/// (the logout).
+/// Simulates counters and sessions, which are keys without a data source.
+///
+/// Counters are incremented by `update`, and every acknowledged increment must count exactly once. A session is modelled as a counter too:
+/// the login increments it once, requests read it, and the logout removes it.
 extension SimulatedReplicas {
     enum SessionUse { case increment, read, logout }
 
@@ -42,14 +43,16 @@ extension SimulatedReplicas {
 
     private mutating func chooseUse(of number: Int, by caller: Int) -> SessionUse? {
         let count = counts[number]
-        // An isolated peer must not create a key. The main cluster would have no entry to override it, so it would survive the merge.
+        // Only the main cluster creates keys. If an isolated peer (one that has not found the cluster yet) created a key, the cluster would
+        // have no entry to override it, and the value would survive when the peer joins.
         if count.acknowledgedCount == 0 { return isIsolated(caller) ? nil : .increment }
         if number < scenario.counters { return .increment }
-        // The peers' clocks differ, so an isolated peer waits a second after the login to ensure that its logout gets the higher stamp.
+        // An isolated peer's clock may be behind the cluster's. Wait a second after the login, so that the logout gets the higher stamp.
         if isIsolated(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
             return .logout
         }
-        // Never read half of the sessions if the other caches have loaders. Their values are evicted first, so idle sessions must survive.
+        // If the other caches have loaders, leave half of the sessions idle. The store must evict reloadable values first, so even a
+        // session that is never read must survive.
         return count.logout != nil || scenario.hasLoaders && number.isMultiple(of: 2) ? nil : .read
     }
 

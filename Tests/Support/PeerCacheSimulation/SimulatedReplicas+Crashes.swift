@@ -3,7 +3,8 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Simulates writes that several replicas acknowledge, crashes of their owners, and the callers' journals.
+/// Simulates what protects a write when its owner crashes: acknowledgements from several replicas, and the journal in which each caller
+/// keeps its writes until they are replicated.
 ///
 /// It drives the library's `CallerJournal` and `ReplicationProgress` in the same way as `ReplicationTracker` and `WriteJournal` do.
 extension SimulatedReplicas {
@@ -70,8 +71,9 @@ extension SimulatedReplicas {
 
     /// Runs a peer's replication checks, every 100 ms.
     ///
-    /// As an owner, the peer checks that its replicas have received its writes. As a caller, it polls the owners for their replication
-    /// progress. If an owner has departed, the peer replays the journal entries for that owner's keys to the new owners.
+    /// As an owner, the peer checks that its replicas have received its writes. As a caller, it asks the owners which of its writes they
+    /// have replicated. If an owner has departed before replicating a write, the peer sends its journal entry for that write to the new
+    /// owner.
     mutating func trackReplication(_ index: Int) {
         guard peers[index].isAlive else { return }
         queue.push(.trackReplication(index), at: now + 100_000_000)

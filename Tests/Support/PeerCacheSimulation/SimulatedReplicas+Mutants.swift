@@ -1,6 +1,6 @@
 extension SimulatedReplicas {
-    /// A deliberate violation of one of the six rules (`Protocol.md, "The six rules"`). Each one changes what the simulator passes to the
-    /// library's code, and some history must then fail its checks.
+    /// A deliberate violation of one of the six rules (`Protocol.md, "The six rules"`). Mutants test the simulator's checks: for each
+    /// mutant, at least one history must fail. A mutant leaves the library's code unchanged and alters only the input to that code.
     package enum Mutant: String, CaseIterable, Sendable {
         /// Rule 1: a new owner serves a slot while it is still taking it over.
         case servesDuringTakeover
@@ -10,7 +10,8 @@ extension SimulatedReplicas {
         case minorityContinues
         /// Rule 3: a starting peer serves while it is still searching for its cluster.
         case servesWhileSearching
-        /// Rule 4: when two groups merge, a write by a new group that did not have the key removes the established group's value.
+        /// Rule 4: a newly started group writes a key that it never had. When it merges with the established cluster, that write removes
+        /// the cluster's value.
         case mergeDropsEstablishedValues
         /// Rule 5: reloadable values are not evicted first.
         case evictsWithoutPreference

@@ -172,7 +172,7 @@ extension SimulatedReplicas {
         if !counts.isEmpty, !isFilling, started.isMultiple(of: 2) { return beginCount() }
         if scenario.tags > 0, !isFilling, started.isMultiple(of: 16), beginTagRemoval() { return }
         let key = isFilling ? started - 1 : Int.random(in: 0..<scenario.keys, using: &random)
-        // During a partition each side has its own table, so any peer that is placed in its own table can be the caller.
+        // During a partition, each side has its own member table. Any peer can be the caller, as long as its own table assigns it slots.
         let placed = scenario.splits ? Array(peers.indices) : table?.placed ?? []
         let callers = placed.filter { index in
             guard peers[index].isAlive, peers[index].version >= 0, !isIsolated(index), pause?.peer != index, stall?.peer != index else {
@@ -240,7 +240,8 @@ extension SimulatedReplicas {
     func isServing(_ index: Int, _ key: Int) -> Bool { access(index, key).isServing }
 
     mutating func admitRequest(_ index: Int, _ key: Int, from caller: Int? = nil) -> Bool {
-        // An isolated peer serves only its own calls. In the library, accepting a connection from a cluster member ends the isolation.
+        // An isolated peer serves only its own calls. In the library, it could not receive another member's call and still be isolated,
+        // because accepting that member's connection ends the isolation.
         if isIsolated(index), caller != index { return false }
         let admission = access(index, key).admit(isOwner: isOwner(index, key))
         if admission == .takingOver { step(index, .demand(SlotSet([slot(key)]))) }

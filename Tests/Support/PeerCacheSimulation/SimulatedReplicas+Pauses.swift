@@ -32,8 +32,10 @@ extension SimulatedReplicas {
         publish(placed: others, present: others)
     }
 
-    /// Allows the owner's latest write to be lost if no replica has received it, which can happen with `ackedBy: 1`. The checks then expect
-    /// the caller's journal to replace the older value with a tombstone whose stamp is just below the lost write's.
+    /// Tells the checks that the owner's latest write may be lost if no replica has received it, which can happen with `ackedBy: 1`.
+    ///
+    /// The previous value must still not come back. The checks expect the caller's journal to replace that value with a tombstone, stamped
+    /// just below the lost write.
     mutating func allowLossIfUnreplicated(_ owner: Int, has key: Int) {
         guard scenario.ackedBy == 1, now - acknowledgedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
         else { return }

@@ -6,8 +6,8 @@ extension SimulatedReplicas {
 
     mutating func injectSessionFault(_ table: Table) throws {
         guard table.present.count == table.placed.count, let victim = table.placed.randomElement(using: &random) else { return }
-        // Without loaders, inject only leaves and crashes. A full store then evicts by recency alone, so a joining peer could receive
-        // enough data between two reads of a session to evict that session.
+        // If no cache has a loader, a full store cannot prefer reloadable values and evicts by recency alone. The data that a joining peer
+        // receives could then evict a session between two reads. Such scenarios therefore use only leaves and crashes.
         let faults: [Fault] = scenario.hasLoaders ? Fault.allCases : [.leave, .crash]
         let duration = Int64.random(in: 1_200_000_000..<3_500_000_000, using: &random)
         checkSessionCopies()

@@ -3,8 +3,8 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Simulates removal by tag. Every key with the tag changes in the data source, and then the tag is removed on all members in two rounds.
-/// No read that starts afterwards may return an older version. ``RemovalRounds`` decides when the removal is complete.
+/// Simulates removal by tag. The simulator changes every key with the tag in the data source, and then removes the tag from all members in
+/// two rounds. ``RemovalRounds`` decides when the removal is complete. A read that starts after that must not return an old version.
 extension SimulatedReplicas {
     /// A tag removal in progress.
     struct TagRemovalCall {

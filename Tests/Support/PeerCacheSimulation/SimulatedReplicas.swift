@@ -28,8 +28,9 @@ package struct SimulatedReplicas {
         package var pauses = false
         /// The number of messages per 1,000 that are lost between live peers. The sender notices the loss, as with a broken connection.
         package var losses = 0
-        /// The number of replicated writes per 1,000 that are lost unnoticed, so that only anti-entropy can find them. Membership does not
-        /// change in such scenarios, because a new owner would not notice the loss either.
+        /// The number of replicated writes per 1,000 that are lost without the sender noticing. Only anti-entropy can find such a loss.
+        ///
+        /// These scenarios have no membership changes, because a new owner would not notice that it lacks a write.
         package var silentLosses = 0
         /// The number of responses to takeover requests per 1,000 that are delayed by up to two seconds.
         package var slowResponses = 0
@@ -134,17 +135,17 @@ package struct SimulatedReplicas {
             (hasLoaders, policy) = (seed % 2 == 0, seed % 4 < 2 ? .lru : .tinyLFU)
         }
 
-        /// Whether the checks require acknowledged writes to survive. The only permitted loss is a write that only a crashed peer had.
+        /// Whether the checks require acknowledged writes to survive. A write may still be lost if only a crashed peer had it.
         ///
-        /// This is false for some scenarios without surges, because they may lose more messages. A replica drops its entries if it learns
-        /// of a lost message while the owner is taking over the slot.
+        /// Some scenarios without surges are exempt because they lose more messages. If a replica learns that it missed a message while the
+        /// owner is still taking over the slot, the replica drops its entries.
         var requiresDurability: Bool {
             sessions == 0 && !splits && silentLosses == 0 && tags == 0 && !expires
                 && (surges || pauses || !allowsStaleReads && (waitsUntilSettled || losses == 0))
         }
         /// Whether the consistency guarantees allow a read to return a value older than the last acknowledged write.
         var allowsStaleReads: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
-        /// Whether a takeover can wait for an unresponsive member for longer than a caller does.
+        /// Whether callers may time out, because a takeover can wait for an unresponsive member until after a caller's deadline.
         var mayTimeOut: Bool { splits || pauses || slowResponses > 0 || ackedBy > 1 || sessions > 0 }
     }
 
@@ -178,10 +179,10 @@ package struct SimulatedReplicas {
         package var expiredHits = 0
         /// How often all replicas were checked in a settled cluster.
         package var checks = 0
-        /// Journal entries of crashed owners that callers replayed to the new owners.
+        /// Writes that callers replayed from their journals to a new owner after the previous owner crashed.
         package var replays = 0
         package var sessionReads = 0
-        /// Updates and logouts in a group that had not met the cluster.
+        /// Updates and logouts at new peers that had not found the cluster yet.
         package var isolatedWrites = 0
         package var evictions = 0
 
@@ -245,7 +246,7 @@ package struct SimulatedReplicas {
         /// During a takeover, the new owner forwards a read to the slot's previous owner with `fetch`, and gets `fetched` in response.
         case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
         case getResponse(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), conflict(OperationID)
-        /// `isIsolated` is true if the owner belonged to a group that had not met the cluster.
+        /// `isIsolated` is true if the owner was a new peer that had not found the cluster yet.
         case written(OperationID, Stamp, isIsolated: Bool)
         case readVersioned(OperationID, key: Int), versionedValue(OperationID, row: Int?, Stamp, isIsolated: Bool)
         case loadAtCaller(OperationID, key: Int, lease: Stamp, digest: UInt64)
@@ -332,7 +333,7 @@ package struct SimulatedReplicas {
     var stall: Stall?
     /// The writes that are waiting for acknowledgements from replicas.
     var unconfirmed: [OperationID: PendingWrite] = [:]  // Never iterated, to keep runs deterministic.
-    /// For each key, the stamp that all of its replicas had when a paused peer resumed, not counting the paused peer.
+    /// For each key, the stamp that all running replicas had at the moment when a paused peer resumed.
     var stampsAtResume: [Stamp]
     /// The time of each key's last acknowledged write.
     var acknowledgedAt: [Int64]

@@ -2,8 +2,8 @@ internal import PeerCacheMembership
 
 /// A unit of data that a stream delivers whole: a handshake message, a frame, or the end of the stream.
 enum StreamPayload {
-    /// The dialer's first handshake message, followed by the listener's `answer` and the dialer's `finish`. Including the TCP handshake,
-    /// connecting takes two round trips.
+    /// The first message of the handshake, which the dialer sends. The listener replies with `answer`, and the dialer ends with `finish`.
+    /// Including the TCP handshake, connecting takes two round trips.
     case hello
     case answer(HandshakeAnswer)
     case finish(MemberRecord)

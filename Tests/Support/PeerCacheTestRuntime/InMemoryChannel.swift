@@ -3,10 +3,11 @@ import PeerCacheTransport
 
 /// A listener, or one end of a connection, on an ``InMemoryNetwork``.
 ///
-/// A connection delivers bytes in order after a fixed delay. It has no send buffer and is always writable, so test backpressure on sockets.
+/// A connection delivers bytes in order after a fixed delay. It has no send buffer and is always writable, so tests of backpressure need
+/// real sockets.
 ///
-/// `@unchecked Sendable` is safe: `pipeline` is set once in the initializer, and the other variables are only accessed on the event loops of one
-/// runtime, which share a thread.
+/// `@unchecked Sendable` is safe: `pipeline` is set once in the initializer, and the other variables are only accessed on the event loops
+/// of one runtime, which share a thread.
 final class InMemoryChannel: Channel, @unchecked Sendable {
     private enum Inbound {
         case bytes(ByteBuffer)

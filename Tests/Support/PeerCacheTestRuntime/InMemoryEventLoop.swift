@@ -11,7 +11,7 @@ final class InMemoryEventLoop: SimulatedEventLoop {
         /// The work that became ready during a pause.
         var deferred: [TestRuntime.Work] = []
         var isShutDown = false
-        /// Closes the open channels and cancels the pending timers at shutdown. The keys identify those channels and timers.
+        /// The actions to run at shutdown, keyed by the open channel that each action closes or the pending timer that it cancels.
         var cleanUps: [ObjectIdentifier: TestRuntime.Work] = [:]
     }
 

@@ -7,12 +7,12 @@ import PeerCacheTransport
 final class InMemoryNetwork: Sendable {
     private struct State {
         var listeners: [Int: InMemoryChannel] = [:]
-        /// Simulated ports start below the system's ephemeral range, because tests use ports in that range as addresses that refuse
-        /// connections.
+        /// Simulated ports start below the system's ephemeral range. Tests reserve real ephemeral ports as addresses that refuse
+        /// connections, so a simulated listener must not get one of those ports.
         var lastEphemeralPort = 10_000
     }
 
-    /// The one-way delay. It lets the clock advance while a test sends requests in a loop.
+    /// The one-way delay. Without a delay, a test that sends requests in a loop would keep the virtual clock from advancing.
     static let latencyNanoseconds: Int64 = 200_000
 
     private let state = Lock(State())

@@ -70,7 +70,7 @@ package final class TestRuntime: Sendable {
 
     /// The monotonic clock starts at one day, because zero means "never" in some places.
     private static let startNanoseconds: Int64 = 86_400_000_000_000
-    /// Each job takes a little time. Otherwise a task that yields in a loop would stop the clock.
+    /// How far the clock advances for each job. If jobs took no time, a task that yields in a loop would stop the clock.
     private static let jobNanoseconds: Int64 = 2_000
     /// `waitForProgress()` returns this long after the next event, so that a burst of messages costs only one wake-up.
     private static let settleNanoseconds: Int64 = 2_000_000

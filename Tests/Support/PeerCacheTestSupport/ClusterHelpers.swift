@@ -12,7 +12,7 @@ struct ConditionTimeoutError: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Waits until the condition holds, for at most `seconds`. The condition is the assertion; the time is only a bound.
+/// Waits until the condition holds, and throws if it does not within `seconds`. The limit only keeps a failing test from hanging.
 ///
 /// In a simulated test, the time is virtual and the condition is evaluated after the peers have made progress. In real time it is polled.
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {

@@ -39,7 +39,8 @@ final class ScriptedPeer: Sendable {
 
     /// Joins the cluster of `peer` while `body` runs. The scripted peer owns keys if `weight` is not zero.
     ///
-    /// The scripted peer's ID sorts before all others, so if `peer` dials back, the connection that the scripted peer opened is kept.
+    /// If `peer` dials back, there are two connections and the peers' IDs decide which one stays open. The scripted peer's ID sorts before
+    /// all others, so its own connection always stays open.
     static func join(
         _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
         answer: @escaping Responder = { _, _ in false },

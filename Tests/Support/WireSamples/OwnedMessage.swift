@@ -50,7 +50,7 @@ package enum OwnedMessage: Hashable, Sendable {
         }
     }
 
-    /// The position of this kind of message in the order in which a decoder delivers a frame's messages.
+    /// A decoder delivers a frame's messages grouped by kind. This is the position of this message's kind in that order.
     package var rank: Int {
         switch self {
         case .hello: 0

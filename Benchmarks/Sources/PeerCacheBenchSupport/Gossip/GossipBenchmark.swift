@@ -5,9 +5,9 @@ public enum GossipBenchmark {
     /// An independent unit of work that can run in parallel with the others.
     typealias Job = @Sendable () -> [GossipMeasurement]
 
-    /// Runs the selected tables and reports the results in order, each as soon as all earlier cells have finished. The results are
-    /// determined by the options alone, except for those measured in wall-clock time.
-    /// - Parameter threads: The number of cells that run concurrently.
+    /// Runs the selected tables as parallel jobs. It reports the results in order, each as soon as all earlier jobs have finished. The same
+    /// options always give the same results, except for results that are measured in wall-clock time.
+    /// - Parameter threads: The number of jobs that run concurrently.
     public static func run(_ options: GossipOptions, threads: Int = 1, _ report: (GossipMeasurement) -> Void) async {
         var cells: [Job] = []
         for table in options.tables {
@@ -38,7 +38,7 @@ public enum GossipBenchmark {
         }
     }
 
-    /// Splits the random scenarios into cells of fifty.
+    /// Splits the random scenarios into jobs of fifty scenarios each.
     private static func randomJobs(_ options: GossipOptions) -> [Job] {
         let first = options.seed, last = first + UInt64(max(1, options.scenarios)) - 1
         return stride(from: first, through: last, by: 50).map { begin in

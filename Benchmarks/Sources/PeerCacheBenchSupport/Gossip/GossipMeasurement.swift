@@ -43,8 +43,8 @@ public struct GossipOptions: Sendable {
     public var losses: [UInt32] = [0, 5, 30]
     /// The number of crashes per row. Clusters of 1,000 members use a tenth of this number.
     public var crashes = 300
-    /// The scale factor for the simulated time without failures. The targets assume 1, which means 100 h for up to 16 members, 10 h for 128
-    /// members and 1 h for 1,000 members.
+    /// Scales how long the benchmark simulates a cluster without failures. At 1, it simulates 100 h for up to 16 members, 10 h for 128
+    /// members and 1 h for 1,000 members. The targets assume a scale of 1.
     public var hoursScale = 0.1
     /// The number of times per row that the connections of a live peer are reset.
     public var resets = 1_000

@@ -53,8 +53,8 @@ struct OtherScenarios {
         return [GossipMeasurement("other.\(size).\(label)-\(minutes)min.healed", healed, "s", bar: bar, basis: "1 partition")]
     }
 
-    /// Replaces every process in turn. The replacement starts after a quick restart, after a graceful leave, or after a process from
-    /// another cluster has used the address for a while.
+    /// Replaces every process in turn, in one of three ways: the process restarts quickly, it first leaves gracefully, or a process from
+    /// another cluster uses its address for a while before the replacement starts.
     private func rollingRestart() -> [GossipMeasurement] {
         let lab = lab(16), cluster = lab.cluster
         var seen = 0.0, ghosts = 0, replaced: [Int] = []

@@ -37,8 +37,8 @@ public struct HistoryRun: Sendable {
 
     /// Returns the default profile for a seed. Most seeds get a strict profile, because the other profiles take 200 times as long to run.
     public static func profile(of seed: UInt64) -> String {
-        // The moduli are primes, so they do not bias the choices that a scenario derives from its seed. The `surge` profile takes seconds
-        // to run.
+        // A scenario also derives its choices from remainders of the seed. Dividing by primes here keeps the profile independent of those
+        // choices. `surge` is rare because it takes seconds to run.
         if seed % 787 == 0 { return "surge" }
         if seed % 499 == 0 { return "full" }
         if seed % 181 == 0 { return "sessions" }
@@ -64,8 +64,8 @@ public struct HistoryRun: Sendable {
             if profile == "full" { scenario = .init(full: seed) }
             if profile == "fast" {
                 (scenario.operations, scenario.changeInterval) = (300, 50..<400)
-                // Disable partitions. If successive partitions cut a new owner off from the previous owners of a slot, the new owner
-                // discards the writes that it accepted between the partitions.
+                // Disable partitions, because they can lose writes. If two partitions in a row separate a slot's new owner from its
+                // previous owners, the new owner discards the writes that it accepted between the two partitions.
                 scenario.splits = false
             }
             var simulation = try SimulatedReplicas(replicaMutant?.scenario(seed: seed) ?? scenario)

@@ -2,8 +2,8 @@ import ArgumentParser
 import PeerCache
 import Synchronization
 
-/// The `peek` loop for one value type. Each type has its own conformance, so that `peek` is called with concrete types as in an
-/// application.
+/// A benchmark loop that calls `peek` for one value type. The loop is written out for each type instead of being generic, so that it calls
+/// `peek` with concrete types, as an application does.
 protocol NearRun: AnyObject, Sendable {
     var name: String { get }
     func peek(work thread: Int) -> (operations: Int, misses: Int)

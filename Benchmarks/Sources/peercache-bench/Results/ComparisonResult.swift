@@ -12,7 +12,7 @@ struct ComparisonResult {
         var seconds: Double
     }
 
-    /// One result line from ``Report``, or from ``GossipCommand``, whose lines have a target instead of another system's value.
+    /// One result line, as printed by ``Report`` or ``GossipCommand``. A gossip result is compared with a target, not with another system.
     struct Record: Decodable {
         var metric: String
         var value: Double

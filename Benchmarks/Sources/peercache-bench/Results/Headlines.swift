@@ -8,7 +8,8 @@ enum Headlines {
         var metric: String
         /// The system that the result is compared with, or nil if there is no comparison.
         var other: String?
-        /// Whether to show a single caller's throughput as the time per operation. redis-benchmark reports latencies only in steps of 8 µs.
+        /// Whether to derive the time per operation from a single caller's throughput. This is more precise than the latencies from
+        /// redis-benchmark, which come in steps of 8 µs.
         var showsTimePerOperation = false
     }
 
@@ -32,8 +33,8 @@ enum Headlines {
         try page.replacingCharacters(in: start.upperBound..<stop.lowerBound, with: text).write(to: url, atomically: true, encoding: .utf8)
     }
 
-    /// Describes the benchmark machine once for each measured commit, because a partial run leaves results of older commits in place. Each
-    /// description lists only the versions of the systems that appear in the table.
+    /// Describes the benchmark machine, once for each commit that was measured. There can be several commits, because rerunning some
+    /// benchmarks keeps the older results of the others. A description lists the versions of only those systems that appear in the table.
     private static func machines(_ all: [ComparisonResult]) -> String {
         var lines: [(commit: String, machine: Machine)] = []
         for result in all where rows.contains(where: { $0.metric.hasPrefix(result.heading.comparison + ".") }) {

@@ -1,8 +1,8 @@
 import ArgumentParser
 import Foundation
 
-/// Runs redis-benchmark against a Redis server or a cluster of several masters that it starts itself. It can also run the Valkey
-/// equivalents, or run against the Redis ports of PeerCache peers.
+/// Runs redis-benchmark. It can start its own Redis or Valkey servers, either a single server or a cluster of several masters. It can also
+/// use the Redis ports of running PeerCache peers.
 final class RedisRun: Baseline {
     /// The system to run. Its raw value is the prefix of its executables' names.
     enum System: String { case redis, valkey }
@@ -12,8 +12,8 @@ final class RedisRun: Baseline {
     private let isCluster: Bool
     private let keys: Int
     private let valueBytes: Int
-    /// The most recent requests per second for each command and client count. The next run uses this rate to convert its duration into a
-    /// number of requests.
+    /// The requests per second of the latest run, for each command and client count. redis-benchmark takes a number of requests, not a
+    /// duration, so the next run uses this rate to choose that number.
     private var lastThroughput: [String: Double] = [:]
 
     /// Starts and fills the servers. Returns nil if the system is not installed.

@@ -4,9 +4,10 @@ import Foundation
 import NIOCore
 import NIOPosix
 
-/// Measures `SET` followed by `WAIT` on a Redis server with one replica, which is the closest equivalent to a strict `set`. redis-benchmark
-/// cannot do this, so custom clients are used. They share one event loop, and each has its own connection and sends both commands in a
-/// single write.
+/// Measures `SET` followed by `WAIT` on a Redis server with one replica, which is the closest equivalent to a strict `set`.
+///
+/// redis-benchmark cannot send this pair of commands, so this class has its own clients. They share one event loop. Each client has its own
+/// connection and sends both commands in a single write.
 final class RedisWait {
     private let server: ServerProcess
     private let replica: ServerProcess

@@ -46,7 +46,8 @@ struct StoreCommand: AsyncParsableCommand {
         comparison.report(asJSON: options.json)
     }
 
-    /// Measures reads of colliding keys, as chosen by an attacker who knows the hash function but not the store's secret.
+    /// Measures reads of keys that an attacker chose so that their hashes collide. The attacker knows the hash function, but not the
+    /// store's secret.
     private func hostile(_ comparison: inout Comparison) async throws {
         let keyCount = 1024
         let workload = try options.workload(keyCount: keyCount)

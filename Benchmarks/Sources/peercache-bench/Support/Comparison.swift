@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// The options of the commands that compare the time per operation and thread.
+/// The options of the commands that compare how long an operation takes on each thread in PeerCache and in other systems.
 struct ComparisonOptions: ParsableArguments {
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5

@@ -2,7 +2,7 @@ import Foundation
 
 /// Detects whether other processes interfered with a measurement, and repeats the measurement if they did.
 struct InterferenceMonitor {
-    /// The CPU use of other processes, in cores, up to which a measurement is accepted.
+    /// A measurement is accepted if other processes used at most this many cores while it ran.
     static let otherCoresMax = 0.1
 
     /// The CPU use of other processes, in cores, during each accepted measurement.

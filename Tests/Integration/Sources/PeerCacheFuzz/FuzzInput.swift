@@ -37,7 +37,8 @@ struct FuzzRandom: RandomNumberGenerator {
             counter &+= 1
             return counter
         }
-        // Most draws choose among a few cases, so one byte is usually repeated across the word. 0xFF reads a whole word instead.
+        // Most random numbers only choose among a few cases, so consume one byte of input and repeat it to fill the word. The byte 0xFF is
+        // an escape, after which a whole word is read.
         let first = input.byte()
         return first == 0xFF ? input.number() : UInt64(first) &* 0x0101_0101_0101_0101
     }

@@ -50,7 +50,8 @@ enum FuzzTarget: UInt8, CaseIterable {
         roundTrip(messages.filter { if case .unknownRequest = $0 { false } else { true } })
     }
 
-    /// Parses the value as the keys and as the items of a `getMany`, because a sender can claim that any bytes have these formats.
+    /// Parses a value in both `getMany` formats, as a list of keys and as a list of items. Both parsers must cope with arbitrary bytes,
+    /// because a sender can put anything in the value.
     private static func checkMany(_ value: [UInt8]) {
         value.withUnsafeBytes { value in
             if let keys = WireKeys(value) {

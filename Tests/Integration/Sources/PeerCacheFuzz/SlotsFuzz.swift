@@ -4,8 +4,8 @@ internal import PeerCacheStore
 
 /// Feeds one peer valid and corrupted slot messages in any order: takeover requests, seals, transfer batches, digests and their responses.
 ///
-/// The peer must not trap, its memory and pending requests must stay bounded, and no eviction watermark may rise above the highest
-/// acceptable stamp.
+/// The peer must not trap, and its memory and pending requests must stay bounded. A stamp that is too high to be accepted must not raise an
+/// eviction watermark.
 struct SlotsFuzz {
     private static let peers = (1...4).map { PeerID(high: UInt64($0), low: UInt64($0) << 32 | 7) }
     private static let start: UInt64 = 1_700_000_000_000

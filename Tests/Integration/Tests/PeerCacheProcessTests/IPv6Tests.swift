@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// Tests peers that listen on `::` in network namespaces, and so have to find out which address to advertise.
+/// Tests peers that listen on the wildcard address `::` and must work out which address to advertise. Each runs in a network namespace.
 @Suite(.timeLimit(.minutes(3)), .enabled(if: Network.unavailabilityReason == nil, "\(Network.unavailabilityReason ?? "")"))
 struct IPv6Tests {
     /// A cluster of three hosts that resolve names through a private hosts file instead of DNS.

@@ -160,8 +160,8 @@ extension Process {
 
     /// Like `run()`, but launches only one process at a time.
     ///
-    /// If two processes start concurrently, one can inherit the socket that Foundation uses to detect the other's exit. `waitUntilExit()`
-    /// then waits for both, so a test that kills its members one by one would hang.
+    /// Foundation detects that a child has exited when a socket that the child holds is closed. If children A and B start concurrently, B
+    /// can inherit A's socket. Waiting for A then blocks until B exits too, so a test that kills its members one by one would hang.
     func runSerialized() throws { try Self.launches.withLock { _ in try run() } }
 }
 

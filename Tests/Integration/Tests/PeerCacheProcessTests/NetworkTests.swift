@@ -1,8 +1,8 @@
 import Foundation
 import Testing
 
-/// Tests five peers on separate hosts, for faults that cannot occur on loopback because the kernel always responds there. The tests can run
-/// in parallel.
+/// Tests five peers on separate simulated hosts. This allows faults in which a host stops responding, which cannot happen on loopback
+/// because the kernel always responds there. The tests can run in parallel.
 @Suite(.timeLimit(.minutes(5)), .enabled(if: Network.unavailabilityReason == nil, "\(Network.unavailabilityReason ?? "")"))
 struct NetworkTests {
     /// - Parameter hasCaches: Whether the members also create caches and execute commands.

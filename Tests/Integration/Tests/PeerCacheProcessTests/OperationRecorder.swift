@@ -19,8 +19,8 @@ final class OperationRecorder: Sendable {
     /// The recorded history of each key.
     var all: [String: RegisterHistory] { histories.withLock(\.self) }
 
-    /// The keys for which a `get` missed after a `set` had completed, excluding keys that were removed. Call ``clearMisses()`` first, and
-    /// then read the keys to be checked.
+    /// The keys whose value was lost: a `get` missed after a `set` had completed, and the key was not removed. Before using this property,
+    /// call ``clearMisses()`` and then read the keys that you want to check.
     var lost: [String] {
         let misses = misses.withLock { $0 }
         return all.filter { key, history in

@@ -129,8 +129,8 @@ import Testing
         }
     }
 
-    /// Redis uses `allkeys-lru`, as the manual recommends. The test causes no cache misses, so Redis keeps the cache's watermark key only
-    /// because the peer reads that key on its own initiative.
+    /// Redis uses `allkeys-lru`, as the manual recommends, so it evicts the cache's watermark key unless that key is read. The test causes
+    /// no cache misses, so this checks that the peer reads the watermark key by itself to keep it from being evicted.
     @Test func fullServerKeepsRecentValues() async throws {
         let server = try await RedisServerProcess("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
         let text = String(repeating: "x", count: 1000), count = 20_000, watermarkKey = "peercache:1:tier:all"
