@@ -86,7 +86,8 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                 }
             }
             return status
-        // Nodes with 16 databases. The second node evicts from the only one in use.
+        // A cluster of `peercache-node` processes with 16 Redis databases. Only one database is in use, and the second node is evicting its
+        // entries.
         case .nodes:
             var status = cluster(3)
             status.memorySetting = "--memory"

@@ -8,7 +8,7 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct ClusterTimeTests {
     private static let second: Int64 = 1_000_000_000, wall: UInt64 = 1_700_000_000_000
 
-    /// A simulated peer. It tracks how many members it believes share its cluster time. Right after the peer resumes from a pause, that
+    /// A simulated peer. It counts the members that it believes share its cluster time. Right after the peer resumes from a pause, this
     /// count is too high.
     private struct Peer {
         let id: PeerID

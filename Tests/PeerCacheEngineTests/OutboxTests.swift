@@ -111,7 +111,7 @@ import PeerCacheTestTraits
         #expect(calls.withLock { $0 } == 2)
         outbox.enqueue(key(1), hash: 1, stamp(2))
         waits = [outbox.wait(for: key(1), waiter)]
-        // If a pending clear covers the key, its waiters wait for that clear.
+        // If a pending clear of the cache includes the key, callers that wait for the key must wait for the clear.
         outbox.clear(CacheIndex(0), upTo: stamp(3))
         waits.append(outbox.wait(for: key(1), waiter))
         #expect(waits == [true, true])

@@ -67,8 +67,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// One peer has not registered the cache. If the owner marked that peer as having missed writes, the peer would fetch its slots again
-    /// and again, for all caches.
+    /// One peer has not registered the cache, so it lacks the cache's writes. The owner must not mark that peer as out of sync, or the peer
+    /// would keep fetching its slots again for all caches.
     @Test func peerWithoutTheCacheIsNotMarkedOutOfSync() async throws {
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
@@ -111,7 +111,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If the peer became ready on its own, the values that it removed would reappear when it found the cluster.
+    /// If the peer started alone after a discovery failure, its removals would not reach the cluster. The removed values would reappear
+    /// once the peer joined.
     @Test func peerDoesNotStartAloneWhenDiscoveryFails() async throws {
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in

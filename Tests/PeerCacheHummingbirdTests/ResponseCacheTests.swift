@@ -151,7 +151,8 @@ import PeerCacheTestTraits
             for (host, path) in [("shop/products", "/1"), ("shop", "/products/1"), ("", "/shop/products/1")] {
                 for _ in 0..<2 { #expect(try await sites[0].send(path, host: host).body.hasPrefix("\(host) \(path) ")) }
             }
-            // Peers of the first release build a page's key by concatenating the host and the path without a separator.
+            // Peers of the first release build a page's key from the host and the path without a separator. Such keys are ambiguous, so a
+            // page that is stored under one must not be served.
             let policy = CachePolicy(
                 audience: .everyone, freshMilliseconds: 60_000, staleWhileRevalidateMilliseconds: 0, staleIfErrorMilliseconds: 0)
             let old = Page(

@@ -6,7 +6,7 @@ import PeerCacheTestTraits
 /// Checks that a ping without updates, which is the most frequent message, is handled without allocating.
 @Suite(.parallel) struct GossipAllocationTests {
     static let isCounting = peercache_test_allocations() >= 0
-    /// Debug builds allocate for the values that unspecialized generic functions work on.
+    /// Debug builds do not specialize generic functions, and unspecialized code allocates memory for its values.
     #if DEBUG
     private let allocationsMax: Int64 = 20_000
     #else
@@ -28,7 +28,7 @@ import PeerCacheTestTraits
             acks += effects.count
             effects.removeAll(keepingCapacity: true)
         }
-        ping(0)  // Triggers copy-on-write for the storage shared with the bench's machine.
+        ping(0)  // The first ping allocates, because it copies storage that is shared with the bench's machine.
         let before = peercache_test_allocations()
         for sequence in 1...1_000 as ClosedRange<UInt64> { ping(sequence) }
         let counted = peercache_test_allocations() - before

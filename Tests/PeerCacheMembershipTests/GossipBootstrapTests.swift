@@ -64,7 +64,8 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == .unlisted, "CoreDNS caches an unknown name for 30 s")
         _ = bench.advance(by: .seconds(6))
         #expect(bench.machine.bootstrapStatus == nil)
-        // A failed lookup does not show that the name is unknown. A name server that has just recovered may also not list all peers yet.
+        // After a failed lookup, the peer no longer knows whether the name exists, so it waits again. A name server that has just recovered
+        // may not list all peers yet.
         _ = bench.handle(.discovered([], failed: true))
         #expect(bench.machine.bootstrapStatus == .undiscovered)
         _ = bench.handle(.nameUnknown)

@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         let outbound = try #require(bench.handle(.discovered([record.address], failed: false)).dialIDs.first)
         let inbound = bench.accept(record)
         let effects = bench.handle(.connection(outbound, .established(record)))
-        // Only the dialer closes a duplicate. If our connection survives, the other side closes its own.
+        // A duplicate connection is closed only by the peer that dialled it, so the machine never closes the inbound one.
         #expect(effects.contains(.close(outbound, .duplicate)) == (other < 5))
         #expect(!effects.contains(.close(inbound, .duplicate)))
     }

@@ -187,7 +187,7 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(answer, from: sender, on: connection)).events == [.refuted(claim.id)])
     }
 
-    /// Gossip does not prove a duplicate ID, so the result is only a warning.
+    /// The update suggests that another process uses this peer's ID. Gossip cannot prove that, so the machine only emits a warning.
     @Test func irrefutableUpdateAboutSelfEmitsDuplicateSuspected() throws {
         for (incarnation, status): (UInt32, MemberStatus) in [(1, .left), (.max, .dead)] {
             let bench = try GossipBench()
@@ -199,7 +199,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Gossip does not prove a duplicate ID, so the machine keeps its ID and dials the reported address.
+    /// The record suggests that another process uses this peer's ID. Gossip cannot prove that, so the machine keeps its ID and dials the
+    /// reported address to check.
     @Test func unknownRecordWithOwnIDTriggersDial() throws {
         for (incarnation, status): (UInt32, MemberStatus) in [(9, .alive), (9, .dead), (1, .alive)] {
             let bench = try GossipBench()

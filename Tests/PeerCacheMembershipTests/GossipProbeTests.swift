@@ -139,7 +139,7 @@ import PeerCacheTestTraits
         #expect(failed > 0 && relayed >= failed, "\(relayed) of \(failed)")
     }
 
-    /// If relays do not even send nacks, the probe period grows until a member responds.
+    /// If the relays do not even send nacks, the machine itself may be at fault. It lengthens its probe period until a member responds.
     @Test func missingNacksDegradeLocalHealth() throws {
         let (bench, _) = try bench([3, 7, 8, 9])
         var starts: [Instant] = [], last: PeerID?

@@ -69,8 +69,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.discovered(many, failed: false)).traces == [.candidatesDropped(4)])
     }
 
-    /// A dial that reaches the machine itself may have gone through a proxy that routes elsewhere next time. The address may also be the
-    /// only one that discovery returns.
+    /// When a dial reaches the machine itself, the address must be retried later. It may belong to a proxy that picks another peer next
+    /// time, and it may be the only address that discovery returns.
     @Test func ownAddressIsSkippedAndRetriedLater() throws {
         let bench = try GossipBench()
         let proxy = GossipNetwork.address(20)
@@ -305,8 +305,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(report, from: peer.id, on: connection)).events.isEmpty, "one warning per 10 minutes")
     }
 
-    /// Of two processes with the same ID, the one that started later generates a new ID. Clones of one snapshot have the same start time,
-    /// and then the dialer generates the new ID.
+    /// If two processes have the same ID, the one that started later generates a new ID. If their start times are equal, as with clones of
+    /// one snapshot, the dialer does.
     @Test(arguments: [
         (hlc: UInt64(1), isInbound: true, loses: true), (9, true, false), (5, true, false), (5, false, true), (9, false, false),
     ])

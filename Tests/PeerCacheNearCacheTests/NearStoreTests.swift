@@ -124,7 +124,8 @@ import PeerCacheTestTraits
             slot = Slot(hash: NearFixture.hash("in flight"))
         near.store.markPossiblyStale((0..<Slot.count).compactMap(Slot.init(index:)).filter { $0.index % 2 == 0 || $0 == slot })
         for key in 0..<400 { #expect((near.get("\(key)") == nil) == isSuspect(key)) }
-        // Responses to earlier requests are rejected too, but responses to new requests are stored.
+        // A response is rejected if its request was sent before the slot was marked as possibly stale. Responses to later requests are
+        // stored.
         #expect(near.insert("in flight", token: inFlight) == .superseded)
         #expect(
             near.insert("in flight", 5, token: near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache)) == .stored

@@ -9,7 +9,7 @@ import Testing
 @testable import peercache_node
 import PeerCacheTestTraits
 
-/// Tests how `peercache-peerConfiguration` turns its options into a configuration.
+/// Tests how `peercache-node` turns its options into a configuration.
 @Suite(.parallel) struct NodeSettingsTests {
     private func settings(_ options: [String: String], _ environment: [String: String] = [:]) -> Settings {
         Settings(ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: environment)), options: options)
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
         #expect { try CachePeer(configuration: configuration(all)) } throws: { "\($0)".contains("/c.pem") }
     }
 
-    /// Options are passed on by name, so an option whose name no setting reads would be silently ignored.
+    /// Options are looked up by name. If an option's name did not match any setting, the option would be silently ignored.
     @Test func everyOptionReachesTheConfiguration() throws {
         try withFile("0123456789abcdef") { file in
             let arguments = [

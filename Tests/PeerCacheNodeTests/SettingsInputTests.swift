@@ -129,7 +129,8 @@ import PeerCacheTestTraits
         #expect(found.admin == nil && found.security != nil && warnings == [])
     }
 
-    /// Running peers may have the same stray characters in their cluster name, and a rolling deploy must not split the cluster.
+    /// The stray characters must stay in the name, because running peers may have them too. Removing them would split the cluster during a
+    /// rolling deploy.
     @Test(arguments: [("\"shop\"", "quotation marks"), ("\u{FEFF}shop", "byte-order mark"), ("shop\r", "CR"), ("shop ", "white space")])
     func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_CLUSTER": name]).peerConfiguration.cluster == name)

@@ -14,7 +14,8 @@ import PeerCacheTestTraits
 
 /// A call has a single deadline, which retries and placement changes must not extend.
 ///
-/// The tests count requests instead of measuring time. A busy machine can only lower the count, and a renewed deadline raises it.
+/// The tests count requests instead of measuring time, so they are reliable on a busy machine. A slow machine sends fewer requests, whereas
+/// a wrongly extended deadline causes more.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct CallDeadlineTests {
     enum Call: CaseIterable {
         case get, getIfPresent, set, update

@@ -159,7 +159,7 @@ struct SimulatedRegion {
         for key in rows.indices { for row in rows[key].indices where rows[key][row].since == .max { rows[key][row].since = caughtUpAt } }
     }
 
-    /// Models ``Regions/leave(_:)``.
+    /// Models ``Regions/drain()``.
     private mutating func leave(_ index: Int) {
         let leaving = peers[index]
         change { $0.peers.remove(at: index) }

@@ -13,7 +13,7 @@ import PeerCacheTesting
 /// Production code (`RegionResponse`, `Outbox`, `RecentReplicatedWrites`) decides whether a value may be replicated. All times are in milliseconds.
 struct SimulatedValues {
     private struct CachedEntry {
-        /// The cached version. If it is nil, the key has no value and `stamp` is the stamp of that absence.
+        /// The cached version, or nil if the key has no value. An entry without a value still has a stamp.
         var version: Int?
         var stamp: UInt64
     }

@@ -2,9 +2,9 @@ import PeerCache
 import ServiceLifecycle
 import Testing
 
-// These tests use the whole public API of the revision that counts as released (a5176cb) the way applications do, with plain imports,
-// trailing closures, default arguments and switches without `default`. They must keep compiling and passing unmodified. Change them only to
-// add missing coverage.
+// These tests use the whole public API of the released revision (a5176cb) as applications do: with plain imports, trailing closures,
+// default arguments and switches without `default`. They must keep compiling and passing unmodified. Change them only to add missing
+// coverage.
 
 struct TimeoutError: Error { var what: String }
 

@@ -13,8 +13,9 @@ import PeerCacheTestTraits
         #expect(simulation.confirmed > 10 && simulation.loads > 10 && simulation.kills > 0 && simulation.cuts > 0)
     }
 
-    /// With the first mutant, a new instance can get an older value from a peer that does not know it as a member. With the second, it can
-    /// get an older value from a peer that the reloading instance does not know.
+    /// The simulation must detect these deliberate bugs:
+    /// - `answersNonMembers`: A new instance gets an older value from a peer that does not know the instance as a member yet.
+    /// - `confirmsToAll`: A new instance gets an older value from a peer that the reloading instance does not know about.
     @Test(arguments: [SimulatedEverywhere.Mutant.answersNonMembers, .confirmsToAll]) func mutantsAreDetected(
         mutant: SimulatedEverywhere.Mutant
     ) {

@@ -6,7 +6,7 @@ import Testing
 import WireSamples
 import PeerCacheTestTraits
 
-/// The clock from which all threads of a test mint their stamps.
+/// The clock that all threads of a test use to create their stamps.
 private final class SharedClock: Sendable {
     let last = Atomic<UInt64>(StoreFixture.milliseconds << 16)
 }

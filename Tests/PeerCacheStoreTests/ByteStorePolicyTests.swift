@@ -158,7 +158,8 @@ import PeerCacheTestTraits
         #expect(subject.store.usage(of: cache).entries == 499 && !subject.read(subject.key(3, cache)))
     }
 
-    /// A write evicts values only from its own shard. Setting a quota on a full cache must therefore evict evenly from all shards.
+    /// Setting a quota on a full cache must evict evenly from all shards. Later writes could not correct an imbalance, because a write
+    /// evicts only from its own shard.
     @Test(arguments: PolicyKind.allCases)
     func quotaIsSharedEvenlyAmongShards(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 64 << 20, shards: 8)

@@ -49,8 +49,8 @@ import PeerCacheTestTraits
             abs(estimate.double - double) <= 0.02, "\(name): hit ratio with double the memory is \(double), estimated \(estimate.double)")
     }
 
-    /// As in most applications, a few keys are hot and some are only read once. The store has 12 MiB, because below about 10 MiB the sample
-    /// has only a few hundred keys and the estimates are less accurate.
+    /// As in most applications, a few keys are hot and some are read only once. The store has 12 MiB because the estimates are less
+    /// accurate below about 10 MiB, where the sample has only a few hundred keys.
     @Test(arguments: PolicyKind.allCases) func estimatesAreWithinTwoPercentagePoints(policy: PolicyKind) throws {
         var random = SeededRandom(seed: 5)
         let requests = (0..<200_000).map { number -> Request in
@@ -62,7 +62,7 @@ import PeerCacheTestTraits
         try compare(requests, limit: 12 << 20, policy, "\(policy)")
     }
 
-    /// Expired values would also be misses with more memory.
+    /// More memory would not prevent the misses that expiry causes.
     @Test func expiredValuesDoNotAffectEstimate() throws {
         let store = try ByteStore(limit: 4 << 20, shards: nil), cache = try store.register("users")
         store.adoptAllSlots()

@@ -150,8 +150,8 @@ import PeerCacheTestTraits
         #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.cause == .removed)
     }
 
-    /// One entry expires every five seconds. The reported time of the latest expiry must be accurate, wherever the store has recorded it in
-    /// its table of removal causes.
+    /// One entry expires every five seconds. The store must report the time of each expiry accurately, regardless of the record's position
+    /// in the table of removal causes.
     @Test func smallStoreReportsCauseAndTime() throws {
         let store = try ByteStore(limit: 4 << 20, shards: 1), cache = try store.register("users")
         store.adoptAllSlots()

@@ -8,7 +8,7 @@ struct StoreModel {
         var info: EntryInfo
         var fill: UInt8
         var charge: Int
-        /// The entry's position in the order of use for a value, or in the order of writing for a tombstone.
+        /// The entry's position in the eviction order. Values are ordered by their last use, and tombstones by when they were written.
         var order: Int
     }
 

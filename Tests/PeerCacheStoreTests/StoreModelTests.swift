@@ -28,7 +28,8 @@ import PeerCacheTestTraits
         #expect(run.store.memory.evictions > Self.operations / 1000)
     }
 
-    /// Whichever victims the policy chooses, only they may disappear, and the watermark must cover them.
+    /// The policy may choose any entries to evict. No other entry may disappear, and the eviction watermark must be at least as high as
+    /// each evicted stamp.
     @Test(arguments: PolicyKind.allCases)
     func matchesModelWithEachPolicyAndQuotas(policy: PolicyKind) throws {
         var run = try ModelRun(
@@ -140,7 +141,8 @@ private struct ModelRun {
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: UInt32(pick(3)))
             store.raiseClearWatermark(key.id.cache, to: stamp)
             model.clearWatermarks[key.id.cache] = max(stamp, model.clearWatermarks[key.id.cache] ?? .zero)
-            // If the model infers the victims from missing keys, sweep first, so that cleared entries are not mistaken for victims.
+            // Without exact LRU, the model assumes that every missing key was evicted. Sweep now, so that it does not later mistake the
+            // cleared entries for evicted ones.
             return agree(store.clearWatermark(key.id.cache), model.clearWatermarks[key.id.cache] ?? .zero, "clear watermark")
                 && (isExact || sweep(evictionsBefore: store.memory.evictions))
         }

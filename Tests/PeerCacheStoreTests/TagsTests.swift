@@ -69,7 +69,7 @@ import PeerCacheTestTraits
         // The latest known stamp changes, so that an update notices the removal. Writes older than the value are rejected.
         #expect(fixture.knownStamp(both) > StoreFixture.stamp(2))
         #expect(apply(both, tags: [], StoreFixture.stamp(1)) == .discarded)
-        // The result of a load that began before the removal is a miss, but that of a later load is a hit.
+        // A value that was loaded before the tag removal reads as a miss. A value that was loaded afterwards is a hit.
         apply(one, tags: [1], StoreFixture.stamp(9))
         #expect(fixture.read(one) == nil)
         apply(one, tags: [1], StoreFixture.stamp(11))

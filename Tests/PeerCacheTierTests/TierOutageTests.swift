@@ -58,7 +58,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A server that is restored from a snapshot again contains entries that were removed after the snapshot.
+    /// Restoring a server from a snapshot brings back the entries that were removed after the snapshot was taken.
     @Test func entriesRestoredFromASnapshotAreIgnored() async throws {
         source[1] = "old"
         try await withPeers(2, timeout: .milliseconds(200)) { peers, caches in

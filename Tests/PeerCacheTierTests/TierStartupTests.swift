@@ -85,7 +85,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The other peers would have to wait too if this one took over slots while it connects.
+    /// If the peer took over slots while it was still connecting to the tier, the other peers would have to wait for that connection too.
     @Test func peerConnectsBeforeItListens() async throws {
         let starting = Lock<CachePeer?>(nil)
         defer { starting.withLock { $0 = nil } }

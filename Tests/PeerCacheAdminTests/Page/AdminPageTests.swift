@@ -99,7 +99,8 @@ import PeerCacheTestTraits
             ClusterFixture.full.status.findings.map(\.title) == [
                 "sessions is losing values because memory is full", "products fills the memory but is rarely read",
             ])
-        // A full store is normal if its entries are read, and so is evicting values that can be reloaded.
+        // A full store is not a problem as long as its entries are being read. Evictions are not a problem if a loader can reload the
+        // values.
         var status = ClusterFixture.three.status
         for index in status.members.indices {
             status.members[index].updateStatus { status in
@@ -117,7 +118,7 @@ import PeerCacheTestTraits
         #expect(finding.detail.hasPrefix("The memory of web-2 is full. 7 entries per second"), "\(finding.detail)")
         #expect(page.overview.text.contains("7 evictions/s") && page.overview.text.contains("<td>7/s</td>"))
         #expect(page.cache(name: "redis-5")?.1.text.contains("<dt>Evictions</dt><dd>7/s</dd>") == true)
-        // A loader on any peer restores evicted values.
+        // Evictions are no longer a problem once any peer has a loader for the cache, because that peer can reload the values.
         status.members[0].updateStatus { $0.caches[5].hasLoader = true }
         #expect(status.findings.allSatisfy { $0.level == .good })
     }

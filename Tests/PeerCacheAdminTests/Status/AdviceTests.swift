@@ -35,7 +35,7 @@ import PeerCacheTestTraits
     @Test func advisesAgainstACacheThatCostsMoreThanItsLoader() {
         let useless = status { $0.caches[0].costs = .init(readSeconds: 900, loadSeconds: 1, isUseless: true) }
         expect(.uselessCache, "remove this cache", useless)
-        // There is no advice if the condition has not persisted on every peer.
+        // The advice appears only if every peer reports the cache as useless.
         var brief = useless
         brief.members[1].updateStatus { $0.caches[0].costs?.isUseless = false }
         #expect(brief.findings.map(\.level) == [.good])

@@ -50,8 +50,8 @@ import PeerCacheTestTraits
     @Test func invalidationBeforeTheLinkIsKnownEmptiesTheNewCache() async throws {
         try await withTestCluster(2) { cluster in
             let old = oldCache(cluster)
-            // Register the new cache without declaring that it replaces the old cache. The test adds that link later, as if the new
-            // instance had loaded a row before the old instance learned of the link.
+            // Register the new cache without declaring that it replaces the old cache. The test links the two caches later. This simulates
+            // a race in which the new instance loads a row before the old instance learns that its cache has been replaced.
             let new = cluster.peers[1].cache("prices-v2", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
             try await cluster.settle()
             try await new.set(1, 1)

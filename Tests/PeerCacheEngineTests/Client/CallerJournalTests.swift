@@ -67,8 +67,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner acknowledges a write that has reached only one of its two replicas, and then dies. The replica that lacks the write
-    /// becomes the owner.
+    /// The owner acknowledges a write that has reached only one of the two other replicas, and then dies. The replica that missed the write
+    /// becomes the new owner.
     @Test func nextOwnerFindsWriteThatAnotherReplicaAcknowledged() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers, .init(copies: 3, ackedBy: 2, nearFor: .zero))

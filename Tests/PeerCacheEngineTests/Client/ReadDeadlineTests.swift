@@ -11,7 +11,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A read ends at the deadline of the call, unless its owner is responsive and may be loading the value.
+/// Tests that a read gives up at its deadline. The exception is a responsive owner that may be loading the value: the read keeps waiting
+/// for that owner.
 ///
 /// A busy machine can change the outcome of one read, so each test may need several attempts.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct ReadDeadlineTests {

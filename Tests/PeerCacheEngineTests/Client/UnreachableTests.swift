@@ -81,7 +81,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// On a busy machine, answering expired requests could delay newer requests until they expire too.
+    /// On a busy machine, the time spent answering expired requests could delay newer requests until those expire too.
     @Test func expiredTakeoverRequestsAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()

@@ -137,7 +137,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The first attempt was sent and not answered, so it may have been applied whatever happens to the retry.
+    /// The first attempt was sent but never answered. The owner may have applied it, so the outcome is unknown even if the retry is never
+    /// sent.
     @Test func writeStaysIndeterminateIfRetryCannotBeSent() async throws {
         try await withOwner(requestTimeout: .seconds(2)) { cluster, cache, owner, connection in
             let write = Task { try await cache.set(1, "v") }
@@ -160,7 +161,8 @@ import PeerCacheTestTraits
         try await withOwner(requestTimeout: timeout, script: { _ in status }) { _, cache, _, _ in try await expectBoth(code, cache) }
     }
 
-    /// The owner's clock may be ahead. Its response advances the caller's clock, so the owner accepts the retry.
+    /// If the owner's clock is ahead, a new write can look too old to the owner. The rejection advances the caller's clock, so the retry is
+    /// accepted.
     @Test func writeRejectedAsTooLateIsRetried() async throws {
         let answers = Lock<[ResponseStatus]>([])
         let script: ScriptedPeer.Script = { _ in answers.withLock { $0.popLast() } }

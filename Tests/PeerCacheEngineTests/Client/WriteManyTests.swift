@@ -16,7 +16,8 @@ import PeerCacheTestTraits
             try await cluster.settle()
             let requests = cluster.peers[0].cluster.counters.value(.peerRequests)
             try await caches[0].setMany(Dictionary(uniqueKeysWithValues: Self.keys.map { ($0, "v\($0)") }))
-            // With replicas, the keys that this peer owns are replicated too. With one copy, the batch needs only a few requests per owner.
+            // With `copies: 1`, the batch needs only a few requests per owner. With more copies, this peer also sends requests to replicate
+            // its own keys, so the test does not check the count.
             if copies == 1 { #expect(cluster.peers[0].cluster.counters.value(.peerRequests) - requests < 20) }
             for cache in caches {
                 let found = try await cache.getMany(Self.keys)

@@ -80,8 +80,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// For a removal without a source version, a replica raises its eviction watermark instead of storing a tombstone. The removal must
-    /// still count as acknowledged.
+    /// In a versioned cache, a removal without a source version leaves no tombstone. The replica raises its eviction watermark instead, and
+    /// this must still count as an acknowledgement.
     @Test func invalidateIsAcknowledgedInVersionedCache() async throws {
         try await withTestCluster(3) { cluster in
             let codec = ValueCodec<[UInt8]>.json.versioned { _ in 1 }

@@ -133,7 +133,7 @@ import PeerCacheTestTraits
     }
 }
 
-/// A data source whose loads read its value at once, and return it when the test opens the gate.
+/// A data source for race tests. Each load reads the current value immediately, but does not return until the test calls `open()`.
 final class GatedSource: Sendable {
     private let state = Lock((value: "old", loads: 0, isOpen: false))
 
@@ -152,5 +152,5 @@ final class GatedSource: Sendable {
     }
 }
 
-/// The number of reads that have joined the load of another read.
+/// Returns the number of reads that waited for a running load instead of starting their own.
 func sharedWaits(_ caches: [Cache<Int, String>]) -> Int { caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) } }

@@ -6,7 +6,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests that a loaded value is stored under the lease its load began with, or not at all (`Protocol.md, "Loads"`).
+/// Tests load leases (`Protocol.md, "Loads"`). A lease is a stamp that is taken when a read misses. The loaded value must either be stored
+/// with that stamp or be discarded.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct LoadLeaseTests {
     /// A loader that records its calls in order, and suspends each call until the test provides its value.
     private final class ManualLoader: Sendable {
@@ -158,7 +159,7 @@ import PeerCacheTestTraits
                 loader.complete(values[index], to: index)
                 let value = try await waiters[index].value
                 #expect(value == values[index])
-                // A read that starts after only one load has finished joins the remaining load or gets the stored value.
+                // If the older load finishes first, its result is not stored, so a new read must join the load that is still running.
                 if index == order[0], index == 0 {
                     let third = Task { try await caches[1].get(1) }
                     try await eventually("the third read joins the load") {

@@ -149,7 +149,8 @@ private final class Number: Sendable {
     @Test func ownerInvalidatesNearEntriesWhenReaderTableIsFull() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(2) }) { peers in
             let caches = try await caches(peers)
-            // The owner can track 1,024 entries in 1/64 of 2 MiB, whereas the near cache holds about 1,700.
+            // The owner uses 1/64 of its 2 MiB to track near-cache entries, which is enough for 1,024. The reader's near cache holds about
+            // 1,700, so the owner's table fills up first.
             let keys = try await keys(of: peers[0], caches[0], in: 0..<3200)
             for key in keys { try await caches[0].set(key, "old") }
             for key in keys { try await caches[1].expect(key, "old") }
@@ -190,8 +191,8 @@ private final class Number: Sendable {
 
     /// Runs `body` with a scripted owner and two of its keys, both of which are already in the near cache.
     ///
-    /// The owner answers reads with the value "v", stamp 1, and the invalidation sequence number that is passed to `body`. When it is asked
-    /// for a key's current stamp, it reports the clock value in `ownerClock`.
+    /// The owner answers every read with the value "v" and stamp 1. Each response also carries an invalidation sequence number, which
+    /// `body` can change through its `Number` argument. When asked for a key's current stamp, the owner reports `ownerClock`.
     private func withScriptedOwner(
         ownerClock: Number = Number(0), _ body: (CachePeer, Cache<Int, String>, ScriptedPeer, Number, (Int, Int)) async throws -> Void
     ) async throws {
@@ -291,8 +292,9 @@ private final class Number: Sendable {
     @Test func staleHitsAreCountedAmongTheSamples() async throws {
         let ownerClock = Number(0)
         try await withScriptedOwner(ownerClock: ownerClock) { peer, cache, owner, number, keys in
-            /// Makes one near-cache hit and waits until it is compared with the owner's stamp. Earlier hits may be sampled along with it.
-            /// Returns `true` if all samples were stale, `false` if none were, and `nil` otherwise.
+            /// Reads a key from the near cache, and waits until the peer has sampled the hit by comparing its stamp with the owner's.
+            /// - Returns: `true` if all new samples were stale, `false` if none were, and `nil` for a mix. A mix is possible because
+            ///   earlier hits may be sampled at the same time.
             func isStale(_ clock: UInt64) async throws -> Bool? {
                 ownerClock.value = clock
                 let before = try #require(peer.snapshot().caches["near"])

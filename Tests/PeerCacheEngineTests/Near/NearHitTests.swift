@@ -8,7 +8,7 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct NearHitTests {
     static let isCounting = peercache_test_allocations() >= 0
 
-    /// A variant that copies the key serves as a control: it shows that allocations are detected.
+    /// To prove that the counter detects allocations, the test also measures a lookup that copies the key.
     @Test(.enabled(if: isCounting, "allocations cannot be counted here")) func nearHitDoesNotAllocate() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(nearFor: .seconds(3600))
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
 
             // `get` does not suspend on a near-cache hit, so the task stays on this thread and the per-thread count is valid.
             var hits = 0, counted: Int64 = 0
-            for _ in 0..<2 {  // The first round grows the task's own memory.
+            for _ in 0..<2 {  // Only the second round counts, because the first allocates memory for the task itself.
                 let before = peercache_test_allocations()
                 for _ in 0..<1000 { if try await numbers.get(7) != nil { hits += 1 } }
                 counted = peercache_test_allocations() - before

@@ -22,7 +22,7 @@ import PeerCacheTestTraits
         return try await send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: deadline)
     }
 
-    /// Sends a request whose declared timeout is independent of how long this test waits for the response.
+    /// Sends a request that tells the owner the given timeout. The test may wait for the response for a different time.
     private func send(_ message: Message, from cluster: Cluster, to owner: CachePeer, timeoutMilliseconds: UInt32) async throws
         -> ResponseStatus
     {
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
                 #expect(status == .tooLate)
                 #expect(try await cache.get(key) == "old")
             }
-            // A long timeout makes no difference, because a caller does not wait that long for an unresponsive owner.
+            // The write is rejected even with a long timeout, because a caller gives up on an unresponsive owner before that timeout ends.
             let status = try await write(try value("new"), of: key, at: owner, by: cache, startOffset: -5_000, deadline: 60_000)
             #expect(status == .tooLate)
         }
@@ -71,7 +71,8 @@ import PeerCacheTestTraits
                 content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
                 let message = untyped.message(.write(start: begun, fence: fence, usesNear: false), key: key.keyBytes, content: content)
-                // Without a deadline, only the fence can reject the attempt.
+                // The fence is a stamp that a retry carries so that the owner rejects earlier attempts. Send no deadline, so that only the
+                // fence can cause a rejection.
                 return try await self.send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: 0)
             }
             let later = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0)
@@ -80,7 +81,7 @@ import PeerCacheTestTraits
             #expect(try await send(content, begun: first, fence: .zero) == .notOwner)
             #expect(try await cache.get(key) == nil)
 
-            // A fence in the future would block the writes of all peers.
+            // The owner must not apply a fence from the future, because that would block the writes of all peers.
             #expect(try await send(content, begun: later, fence: Stamp(clock: .max, origin: 0)) == .ok)
         }
     }

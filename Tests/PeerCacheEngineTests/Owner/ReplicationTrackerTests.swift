@@ -10,8 +10,8 @@ import PeerCacheTestTraits
 
 /// A caller keeps a write in its journal until the owner reports that every replica has it.
 @Suite(.parallel, .timeLimit(.minutes(2))) struct ReplicationTrackerTests {
-    /// The tracker starts a round of polling the replicas while a write is waiting for its first acknowledgement. The write must not count
-    /// as fully replicated before the second replica has responded.
+    /// The tracker polls the replicas to find out which writes they have. Here, a poll starts while a write is waiting for its first
+    /// acknowledgement. The write must not count as fully replicated until the second replica has responded.
     @Test func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
@@ -43,8 +43,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A replica can respond to a poll even though an earlier replicated write to it was dropped. The owner must therefore keep its own
-    /// batch writes in the journal too.
+    /// A replica's response to a poll does not prove that it has every earlier write, because a write may have been dropped on the way. The
+    /// owner must therefore keep its own batch writes in the journal too.
     @Test func localBatchIsTrackedByTheJournal() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))

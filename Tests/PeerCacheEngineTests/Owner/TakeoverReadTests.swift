@@ -47,7 +47,8 @@ import PeerCacheTestTraits
                 for key in keys { try await Self.rows(peer).expect(key, Self.value) }
                 #expect(try await Self.rows(peer).getMany(keys).count == keys.count)
             }
-            // On a busy machine a forwarded read can time out, and its slot is then fetched.
+            // Most slots must still be waiting for the transfer. Allow for a few exceptions, because on a busy machine a read that is
+            // forwarded to the old peer can time out, which makes the new peer fetch that slot.
             #expect(keys.count { newcomer.engine.replicator.isServing(hash($0, newcomer)) } < keys.count / 2)
         }
     }

@@ -15,7 +15,8 @@ import PeerCacheTestTraits
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
     }
 
-    /// The isolated owner refuses connections, so the majority declares it crashed long before its lease for reads has ended.
+    /// The isolated owner refuses connections, so the majority quickly declares it crashed. At that point, the owner's lease still allows
+    /// it to serve reads for a long time.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(isolated),

@@ -80,8 +80,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer can release a slot for a cache with few replicas while it keeps the slot for a cache with many replicas. When the peer
-    /// regains the slot, the second cache's eviction watermarks must not reject the first cache's entries.
+    /// A peer releases a slot for a cache with few replicas, but keeps the same slot for a cache with many replicas. Later, the peer gets
+    /// the slot back for the first cache. The eviction watermarks that the second cache has left in the slot must not reject the returning
+    /// entries.
     @Test func watermarksOfOtherCachesDoNotRejectReturningEntries() async throws {
         let loads = Loads(), keys = 400
         try await withCluster(of: 3) { peers in
@@ -167,7 +168,7 @@ import PeerCacheTestTraits
     /// entries stay valid.
     @Test(arguments: [1, 2]) func joinOfSecondPeerCausesNoLoads(copies: Int) async throws {
         let loads = Loads()
-        // The transfer is slow enough that most of the second peer's entries are still on the first when they are read.
+        // Slow down the transfer, so that most reads happen before the key has moved to the second peer.
         let slowly: @Sendable (inout CachePeerConfiguration) -> Void = { $0.transferRate = .bytes(64 << 10) }
         try await withCluster(of: 1, configure: slowly) { peers in
             let first = peers[0], caches = (cache(first, loads, copies: copies), silent: cacheWithoutLoader(first, copies: copies))
@@ -206,7 +207,7 @@ import PeerCacheTestTraits
             for key in 0..<50 {
                 let bytes = key.keyBytes, untyped = caches[0].untyped, hash = untyped.hash(bytes)
                 let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
-                // Before the cache was registered, the peers held slots for two replicas.
+                // Releasing the slot may take a moment. Until the cache was registered, the peers kept every slot for two replicas.
                 try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
                     switch await untyped.fetch(untyped.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
                     case .unknown: !isOwnedByOther
@@ -215,8 +216,8 @@ import PeerCacheTestTraits
                     }
                 }
                 if !isOwnedByOther { unknown += 1 }
-                // The peer must also refuse to transfer the slot. An empty batch would be taken for the whole slot, and its keys would be
-                // lost.
+                // The peer must also refuse to transfer the slot. If it sent an empty batch, the receiver would conclude that the slot is
+                // empty, and the slot's keys would be lost.
                 let canTransfer = { () async -> Bool in
                     let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0), digest = peers[0].cluster.table.routing.digest
                     return await peers[0].engine.replicator.send(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)

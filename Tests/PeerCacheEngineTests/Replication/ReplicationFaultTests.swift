@@ -233,7 +233,7 @@ import PeerCacheTestTraits
         try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
             let peers = cluster.peers, keys = keys(20, ownedBy: peers[0])
             try await set(keys, to: 1, at: peers[1])
-            // The next write reaches the last replica, and the owner crashes before it reaches the successor.
+            // Simulate a write that reaches the third replica, but not the owner's successor, before the owner crashes.
             for key in keys {
                 let third = peers[0].cluster.table.routing.replicas(Self.sessions(peers[0]).untyped.hash(key.keyBytes), copies: 3)[2]
                 let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).untyped, hashed = cache.key(key.keyBytes)

@@ -139,8 +139,9 @@ struct Attack: Sendable {
         try await eventually("the fake members are gone", seconds: 360) {
             peer.snapshot().members.count { !["dead", "left"].contains($0.status) } == 1
         }
-        // The peer has lost its majority, so it serves again only after `isolationTimeout`. Wait for that before sending a get. The get's
-        // connection joins as a member that never responds, and the peer's takeover would wait for that member.
+        // The fake members cost the peer its majority, so it serves again only after `isolationTimeout`. Do not send a `get` before then.
+        // The connection for the `get` would join as another unresponsive member, and the peer would wait for that member before taking
+        // over.
         try await eventually("the peer is ready", seconds: 120) { peer.readiness.isReady }
         try await eventually("a get is answered") { try await get() == .answered(.ok) }
         try await eventually("no load is running") { peer.snapshot().caches.values.allSatisfy { $0.loadsRunning == 0 } }

@@ -33,7 +33,8 @@ struct HostileFrames {
         self.samples = samples
     }
 
-    /// Generates frames up to and including the first that ends the connection, so that the receiver processes every counted frame.
+    /// Generates a batch of frames. The batch stops after the first frame that ends the connection, because any later frames would be
+    /// counted but never processed.
     mutating func batch(framesMax: Int) -> HostileBatch {
         var batch = HostileBatch()
         while batch.frameCount < min(framesMax, Self.framesPerConnectionMax), !batch.endsConnection {

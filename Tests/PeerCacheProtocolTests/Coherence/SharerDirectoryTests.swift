@@ -47,7 +47,8 @@ import PeerCacheTestTraits
         #expect(directory.sharersToInvalidate(4, clock: 2, now: 0) == 0)
     }
 
-    /// Every sharer of a changed key is notified, either of the change itself or earlier, when the directory evicted the key.
+    /// A sharer is a peer that has the key in its near cache. When a key changes, each sharer must be notified, unless it was already
+    /// notified when the directory evicted the key.
     @Test(arguments: Seeds.chosen(1...20))
     func everyStaleSharerIsNotified(seed: UInt64) {
         var random = SeededRandom(seed: seed)

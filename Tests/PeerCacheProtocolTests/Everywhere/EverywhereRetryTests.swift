@@ -5,7 +5,7 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct EverywhereRetryTests {
-    /// Counts the comparisons that a leader with a value starts within 15 seconds, if the only other instance never responds.
+    /// Returns how often the leader tries to compare its value with another instance within 15 seconds. That instance never responds.
     private func comparisons(isReloading: Bool) -> Int {
         let me = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
         var machine = EverywhereMachine(name: "settings", refreshMilliseconds: 60_000), count = 0

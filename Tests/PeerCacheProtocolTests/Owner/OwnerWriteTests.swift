@@ -13,7 +13,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If the process is paused before it mints the stamp, the check must see that the lease has lapsed.
+    /// The ownership lease can lapse while the process is paused just before it creates the stamp. Checking the lease afterwards detects
+    /// this.
     @Test func leaseIsCheckedAfterStampIsMinted() {
         var write = OwnerWrite(ackedBy: 1, isCallerLocal: false), isServing = true
         let minted = write.stamp(above: stamp(1)) {
@@ -36,8 +37,8 @@ import PeerCacheTestTraits
         #expect(step(known: stamp(5)) { $0.successor } == .replicate(confirmations: 0, isRequired: false))
     }
 
-    /// A caller replays an acknowledged write from its journal as a removal of older entries. The removal is stamped just below the write,
-    /// so that a replica that has the write keeps it.
+    /// When a caller replays an acknowledged write from its journal, it sends a removal with a stamp just below the write's. A replica that
+    /// has the write keeps it, and a replica that has an older entry drops that entry.
     @Test func removeOlderDropsOlderEntriesButKeepsAcknowledgedWrite() {
         var write = OwnerWrite(removingOlderThan: stamp(5))
         let removal = write.stamp(above: stamp(4), makeStamp: { $0.successor }, isServing: { true })

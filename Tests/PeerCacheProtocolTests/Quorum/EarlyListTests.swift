@@ -2,10 +2,11 @@ import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
-/// Tests a voter list whose members adopt it long before they vote in it. In the meantime, peers vote in other lists. The members learn of
-/// those votes only when another peer joins them.
+/// Tests a voter list that its members adopt long before they start voting in it. In the meantime, other lists vote. The early list's
+/// members learn of those votes only when another peer joins them.
 @Suite(.parallel) struct EarlyListTests {
-    /// Three lists vote in this order: A, B and C; then Y, V and W; then Z, X and Y. The third list is adopted before any vote is cast.
+    /// A schedule with three voter lists, which vote in this order: (A, B, C), then (Y, V, W), then (Z, X, Y). The third list is the early
+    /// one: its members adopt it before any list has voted.
     private struct Schedule {
         var stage: ScriptedQuorum
         let a, b, c, v, w, x, y, z: Int
@@ -70,8 +71,8 @@ import PeerCacheTestTraits
         #expect(!members.contains { schedule.stage.votes($0) }, "the last write is lost, so no member may vote")
     }
 
-    /// Y responds to a seal before V votes, and moves to another placement before V joins. Y's response would make its voter list look
-    /// older than V's vote, so Y must be sealed again.
+    /// Y responds to a seal and then moves to another placement. Afterwards V votes in another list, and then joins Y's early list. Y's old
+    /// response would make the early list look older than V's vote, so the new voters must seal Y again.
     @Test func peerThatRespondedBeforeLaterVoteIsSealedAgain() throws {
         var schedule = try Schedule()
         let (c, v, w, x, y, z) = (schedule.c, schedule.v, schedule.w, schedule.x, schedule.y, schedule.z)

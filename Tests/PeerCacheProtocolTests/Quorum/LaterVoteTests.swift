@@ -3,10 +3,12 @@ import PeerCacheProtocol
 import Testing
 import PeerCacheTestTraits
 
-/// Two peers vote together. The placement's digest then changes because a leaving member has left, and only one of them votes again.
+/// Two peers vote together. A departing member then leaves, which changes the placement's digest. Only one of the two peers votes in the
+/// new placement.
 @Suite(.parallel) struct LaterVoteTests {
-    /// A new voter can rule out older voter lists, whose members are gone, only if it knows when the votes in both placements were cast. If
-    /// a peer reported only the time of its last vote, the slot would stay unavailable forever. Rolling restarts cause this situation.
+    /// A new voter cannot contact an older voter list whose members are gone. It may skip that list only if it knows when the votes in both
+    /// placements were cast. If a peer reported only its last vote, the slot would stay unavailable forever. This situation arises during
+    /// rolling restarts.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)
         let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))

@@ -6,7 +6,7 @@ import PeerCacheTestTraits
 
 /// A placement's digest can recur, because the member table returns to an earlier state once departed members have been purged.
 @Suite(.parallel) struct RecurringPlacementTests {
-    /// A duplicate digest would count as two peers' votes, so the receiver would reject the message.
+    /// If a peer reported the same digest twice, it would look like the votes of two peers, and the receiver would reject the message.
     @Test func recurringPlacementIsReportedOnlyOnce() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], others = Array(ids.dropFirst())
         let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)), slot = try #require(Slot(index: 3))

@@ -19,8 +19,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peer P discards a slot and later votes on it again. The time of the discard is rounded up to after that vote. P must still not count
-    /// as having discarded the later list's data, so only B's response counts, which is too few for a quorum.
+    /// Peer P discards a slot, and later votes on it again in a new list. Rounding moves the recorded time of the discard past that vote,
+    /// so P seems to have discarded the new list's data. The machine must not believe this. Only B's response may count, and one response
+    /// is not a quorum.
     @Test func roundedUpTimeDoesNotCountAsDiscardingSlot() throws {
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
         let (me, p, b) = (ids[0], ids[1], ids[2])

@@ -117,7 +117,8 @@ import PeerCacheTestTraits
     }
 }
 
-/// Runs a schedule twice, and expects a violation with the mutant and none without it.
+/// Runs a schedule with and without a mutant, which is a deliberate bug in the protocol. Expects a consistency violation only in the run
+/// with the mutant.
 func expectViolation(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant?) throws -> String?) throws {
     let problem = try play(nil)
     #expect(problem == nil)

@@ -326,8 +326,8 @@ import PeerCacheTestTraits
             let order = try ScriptedQuorum.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
             var stage = try stage(6, mutant, voters: [a, b, c])
-            // Apply the placement twice. The second time, A and B learn only that all new voters are voting, so they have no old list left
-            // to report.
+            // Apply the placement twice. In the second round, A and B learn only that all new voters are voting. This leaves A and B with
+            // no old list to report.
             for _ in 0..<2 {
                 stage.table([a, b, d, e, f])
                 for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
@@ -341,7 +341,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A discards the slot, and is later sealed again as one of the original voters. Being listed again does not restore its data.
+    /// A discards the slot. A later placement makes A a voter again, and A is sealed as a member of the original list. A no longer has the
+    /// data, so it must not claim to have that list's writes.
     @Test func peerThatDiscardedSlotDoesNotVouchForItWhenSealedAgain() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 6)

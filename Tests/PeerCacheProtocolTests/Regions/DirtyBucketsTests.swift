@@ -36,13 +36,14 @@ import PeerCacheTestTraits
         dirty.acknowledge(at: 61_000, lag: 5_000)
         #expect(dirty.oldest == nil && dirty.all == buckets(1, 2, 3))
         #expect(dirty.take(at: 120_999) == nil)
-        // New buckets are sent with the repeats that are due, and get their own repeat time.
+        // A newly dirty bucket goes into the same request as the repeated invalidations that are due. Its own repeat is scheduled
+        // separately.
         dirty.markDirty(buckets(4), at: 121_000)
         #expect(dirty.take(at: 121_000) == buckets(1, 2, 3, 4))
         dirty.acknowledge(at: 121_000, lag: 5_000)
         #expect(dirty.all == buckets(4) && dirty.take(at: 125_999) == nil)
         #expect(dirty.take(at: 126_000) == buckets(4))
-        // A repeat that is scheduled while a request is in flight keeps its own time.
+        // Scheduling a repeat while a request is in flight must not tie the repeat to that request.
         dirty.scheduleRepeat(buckets(5), delay: 10_000, lag: 5_000, at: 126_000)
         dirty.requeue(at: 126_000)
         #expect(dirty.take(at: 126_000) == buckets(4))

@@ -70,7 +70,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key)?.stamp == StoreFixture.stamp(5))
     }
 
-    /// The former owner's clock is ahead. Its report carries that clock, so the new owner's stamps are still higher.
+    /// The former owner's clock is ahead. The new owner advances its own clock from the former owner's report, so that its writes get
+    /// higher stamps.
     @Test func newOwnerMergesFormerOwnersClockBeforeFirstStamp() {
         var former = HybridLogicalClock(), next = HybridLogicalClock()
         let wall = StoreFixture.milliseconds

@@ -51,8 +51,8 @@ import PeerCacheTestTraits
         #expect(result.refused == 0)
     }
 
-    /// The source store raises its watermark, and then starts fetching the cache `few`. That watermark comes from other caches, so it must
-    /// not remove entries of `few` at the target.
+    /// The source's eviction watermark rises before the source starts fetching the cache `few`. The watermark therefore reflects only
+    /// entries of other caches, and must not remove entries of `few` at the target.
     @Test func earlierWatermarkDoesNotApplyToCacheThatSourceIsFetching() throws {
         raiseWatermark(source, to: 100)
         source.store.beginTransfer(source.slot, [few])
@@ -62,8 +62,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
     }
 
-    /// The source store drops an entry of `few` while it is fetching both caches. The target must reject older entries of `few`, even if
-    /// they arrive later, but keep the entries of `many`.
+    /// The source drops an entry of `few` while it is fetching both caches. The target must then reject older entries of `few`, including
+    /// those that arrive after the batch. It must keep the entries of `many`.
     @Test(arguments: [true, false]) func dropWhileSourceIsFetchingRejectsOlderEntriesOfThatCache(hasOldEntry: Bool) throws {
         source.store.beginTransfer(source.slot, [few, many])
         target.store.beginTransfer(target.slot, [few, many])

@@ -9,7 +9,8 @@ import PeerCacheTestTraits
 
     private func id(_ number: Int) -> PeerID { PeerID(high: UInt64(number), low: UInt64(number)) }
 
-    /// Returns a view with members 1 to `count`. Those in `departed` have died of `cause`, or have left if it is `nil`.
+    /// Returns a view with members 1 to `count`. The members in `departed` are dead with the given `cause`. If `cause` is `nil`, they have
+    /// left gracefully instead.
     private func view(_ count: Int, departed: [Int] = [], cause: DeathCause? = .silent) -> MembershipView {
         let members = (1...count).map { number in
             let record = MemberRecord(id: id(number), address: PeerAddress(host: "127.0.0.1", port: 1))

@@ -53,7 +53,8 @@ import PeerCacheTestTraits
         #expect(change.keptByPreviousOwner >= 0.99, "seed 21")
     }
 
-    /// With zones, the successor may be in the removed peer's zone. The first replica still keeps the slot, but does not always own it.
+    /// With zones, a slot's new owner may be another peer in the removed peer's zone. The first replica then remains a replica instead of
+    /// becoming the owner.
     @Test func replicasInOtherZonesKeepTheirSlots() throws {
         var random = SeededRandom(seed: 22)
         let members = PlacementMember.random(9, zones: 3, from: &random)

@@ -45,8 +45,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Three changes wait for a locked key. The first times out alone. The other two then run as one batch, in which the second change
-    /// times out while the third still has time left.
+    /// Three changes wait for a locked key. The first change times out, and the other two then run as one batch. The second change also
+    /// times out, but the third has time left and must be retried.
     @Test func queuedChangeIsRetriedAfterEarlierChangeTimesOut() async throws {
         try await eventually("the last change succeeds", seconds: 60) {
             var isApplied = false
@@ -108,7 +108,8 @@ import PeerCacheTestTraits
                 let request: Request = isLock ? .lock(token: token, waitMilliseconds: 60_000, isReadOnly: false) : .unlock(token: token)
                 connection.post(cache.message(request, body: KeyBatch(prefixOf: keys).encoded))
             }
-            // The request locks the first key and waits for the second. It reaches the remaining keys only after they have been unlocked.
+            // The lock request takes the first key and then blocks on the second. Meanwhile, an unlock request arrives for the remaining
+            // keys. When the lock request continues, it must not leave those keys locked.
             let queue = owner.updateQueue, deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
             let blocker = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: deadline)
             #expect(await queue.acquire(owned[1].bytes, blocker))

@@ -46,7 +46,8 @@ import PeerCacheTestTraits
                 group.addTask { @Sendable in
                     try await perform(change, peers, options) { try await eventually("all keys are read") { hasRead.withLock { $0 } } }
                 }
-                // The pauses let the keys move and give readers a chance to see them unwritten. Correct code passes regardless of timing.
+                // The pauses give the keys time to move, and give readers a chance to see them before the transaction has written them.
+                // Correct code passes regardless of timing.
                 try await Task.sleep(for: .seconds(1))
                 group.addTask { @Sendable in
                     defer { hasRead.withLock { $0 = true } }
@@ -59,8 +60,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A join waits for a stalled transaction until an idle timeout or a total timeout ends the wait. Each case disables one of them. The
-    /// transaction's locks last longer than the test waits for the join.
+    /// A join waits for a stalled transaction only until an idle timeout or a total timeout expires. Each test case disables one timeout to
+    /// check the other. The transaction's locks outlast the test's wait, so their expiry cannot be what unblocks the join.
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
         try await withPorts(3, configure: useLongTimeout) { peers, ports in
             for peer in peers {

@@ -234,8 +234,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The first command is slow, so it finishes after all other commands in flight. The server must then resume the buffered commands, of
-    /// which there are more than may run at once.
+    /// The client pipelines more commands than the server runs at once, so the rest are buffered. The first command is slow and finishes
+    /// last. When it does, the server must resume the buffered commands.
     @Test(.timeLimit(.minutes(1))) func pipelineResumesAfterSlowCommand() async throws {
         try await withMemoryPort { client in
             try await client.send("GET slow\r\n" + String(repeating: "GET k\r\n", count: 1000))

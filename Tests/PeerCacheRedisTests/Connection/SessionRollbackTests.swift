@@ -4,7 +4,8 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// Tests that `SELECT` and `CLIENT` inside `MULTI` only have a lasting effect if the transaction runs, and that `CLIENT LIST` keeps up.
+/// Tests that `SELECT` and `CLIENT` inside `MULTI` have a lasting effect only if the transaction runs, and that `CLIENT LIST` shows the
+/// resulting state.
 @Suite(.realTime) struct SessionRollbackTests {
     @Test func selectIsUndoneWhenWatchAbortsTheTransaction() async throws {
         try await withMemoryPort { client in

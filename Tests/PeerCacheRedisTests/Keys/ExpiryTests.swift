@@ -36,7 +36,7 @@ import PeerCacheTestTraits
                     try await client.check(["EXPIRE \(key) 60 NX": ":1|", "INCR \(key)": ":3|", "EXPIRE \(key) 900 NX": ":0|"])
                     try await expectTTL(key, 60)
                     try await client.check(["SET \(key) 1": "+OK|", "RENAME \(key) r": "+OK|", "EXPIRE r 7200 NX": ":1|"])
-                    // These expiries are explicit, although they resemble the default.
+                    // These expiries are equal or close to the default TTL of one hour, but must still count as set by the client.
                     for milliseconds in [3_600_000, 3_600_400, 3_602_000] {
                         try await client.check([
                             "SET \(key) 1 PX \(milliseconds)": "+OK|", "EXPIRE \(key) 9 NX": ":0|", "INCR \(key)": ":2|",

@@ -101,7 +101,8 @@ final class MemoryStore: KeyStore {
     }
 
     @TaskLocal private static var timeoutStart: Int64?
-    /// The monotonic time of each read and change, and the time at which the timeout of its command began, if it has one.
+    /// Records each read and change with its monotonic time. `timeoutStart` is when the command's timeout began, or `nil` if the command
+    /// has no timeout.
     let operations = Lock<[(time: Int64, timeoutStart: Int64?)]>([])
 
     private func recordOperation() { operations.withLock { $0.append((ClusterClock.monotonicNanoseconds, Self.timeoutStart)) } }

@@ -33,15 +33,17 @@ import PeerCacheTestTraits
         sketch.resize(entries: words)
         sketch.increment(spread(1), times: 12)
         sketch.increment(spread(2), times: 7)
-        // Count other keys until just before the period ends. They may raise the counters of the two keys, but cannot lower them.
+        // Increment other keys until just before the sketch halves its counters. This may raise the counters of keys 1 and 2, but cannot
+        // lower them.
         for number in 0..<words * 10 - 20 { sketch.increment(spread(10_000 + number)) }
         let (first, second) = (sketch.frequency(spread(1)), sketch.frequency(spread(2)))
         #expect(first >= 12 && second >= 7)
-        // End the period and halve all four slices. These few increments do not touch the eight counters of the two keys.
+        // Trigger the halving, and let it cover all four slices of the table. These few increments do not touch the eight counters of keys
+        // 1 and 2.
         for number in 0..<10 { sketch.increment(spread(90_000 + number)) }
         #expect(sketch.frequency(spread(1)) == first / 2)
         #expect(sketch.frequency(spread(2)) == second / 2)
-        // The increment count was halved too, so the next halving is only five increments per word away.
+        // The sketch also halved its count of increments, so the next halving comes after five increments per word instead of ten.
         for number in 0..<words * 5 - 20 { sketch.increment(spread(100_000 + number)) }
         let later = sketch.frequency(spread(1))
         #expect(later >= first / 2)

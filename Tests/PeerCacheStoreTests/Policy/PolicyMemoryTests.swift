@@ -21,7 +21,8 @@ import PeerCacheTestTraits
 
     @Test(arguments: [1, 100, 2047, 2049, 3000, 10_000, 62_500, 100_000])
     func sketchSizeIsProportionalToEntryCount(count: Int) {
-        // Allow for the directory and for rounding, which is 512 bytes for small tables and a quarter of a piece for larger ones.
+        // Allow for the table's directory and for rounding. Rounding adds up to 512 bytes to a small table, and up to a quarter of
+        // `pieceBytes` to a larger one.
         let slack = max(512, count > 2048 ? LineTable.pieceBytes / 4 : 0) + 64 + count / 500
         let sketch = bytes(.tinyLFU, entries: count)
         #expect(sketch <= 8 * count + slack && sketch >= 4 * count)

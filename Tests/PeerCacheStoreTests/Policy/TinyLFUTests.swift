@@ -28,7 +28,8 @@ import PeerCacheTestTraits
         #expect(cache.main.back == handles[0] && cache.window.front == handles[999])
     }
 
-    /// The only remaining entry is being replaced, and its cost exceeds the main queue's share.
+    /// The only remaining entry costs more than the main queue may hold. It must still not be evicted, because it is the entry that is
+    /// being replaced.
     @Test func noVictimIfOnlySparedEntryRemains() {
         let (cache, handles) = full(100, uses: 0)
         cache.entries.all[Int(handles[0])].cost = 100

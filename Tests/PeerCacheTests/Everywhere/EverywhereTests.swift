@@ -114,8 +114,9 @@ import PeerCacheTestTraits
         try await eventually("the hung load is cancelled") { peer.engine.loaders.count == 0 }
     }
 
-    /// Registering a value starts its first load in a separate task, and the test reads the clock right afterwards. If that task mints the
-    /// stamp, the stamp is sometimes later than the test's reading. If the registration minted it, the stamp would always be earlier.
+    /// The stamp of the first load must be created when the loader starts, not when the value is registered. The load runs in a separate
+    /// task, so the test reads the clock right after registering and repeats until it sees a later stamp. A stamp from the registration
+    /// would always be earlier.
     @Test func theStampIsMintedWhenTheLoaderStarts() async throws {
         let peer = try CachePeer.alone()
         var round = 0

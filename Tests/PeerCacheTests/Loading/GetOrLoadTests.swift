@@ -89,7 +89,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A closure that uses `try?` turns its cancellation into nil.
+    /// A closure that uses `try?` returns nil when it is cancelled. Other callers must not receive that nil as the loaded value.
     @Test(arguments: Kind.allCases) func nilFromACancelledClosureIsNotShared(kind: Kind) async throws {
         try await LoadingFixture.with(kind, { $0.absentFor = .seconds(60) }) { fixture in
             fixture.source.answers(.value("row"))

@@ -10,8 +10,9 @@ import PeerCacheTestTraits
 
 /// Tests flow control for chunked values.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(1))) struct ChunkWindowTests {
-    /// Simulates a link that takes `each` per chunk and has a round-trip time of `delay`. Returns its utilization and the final window.
+    /// Simulates a link that needs `each` nanoseconds to send one chunk and has a round-trip time of `delay` nanoseconds.
     /// - Parameter tails: Whether every fifth chunk is a short one that takes almost no time.
+    /// - Returns: The link's utilization and the final window size.
     private func run(each: Int64, delay: Int64, tails: Bool = false, chunks: Int = 2_000) -> (share: Double, size: Int) {
         var window = ChunkWindow()
         var used: Int64 = 0

@@ -130,7 +130,7 @@ import PeerCacheTestTraits
             let peer = try #require(try await peer(bench)), connection = try await bench.connection(to: id)
             let isCut = try await RawPeer.blocking {
                 let peer = peer.value, request = [OwnedMessage.request(OwnedRequest(kind: .readClock))]
-                // Record the transport's first frame, so that it can be reflected.
+                // Record the transport's first frame, so that the test can send it back to the transport.
                 while peer.recorded.isEmpty { _ = peer.read() }
                 let first = peer.frame(of: request), second = peer.frame(of: request), third = peer.frame(of: request)
                 let bytes: [UInt8] =

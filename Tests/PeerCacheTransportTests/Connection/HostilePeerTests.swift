@@ -148,7 +148,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Gossip can arrive faster than the machine handles it. The excess is dropped instead of being queued without limit.
+    /// Gossip can arrive faster than `GossipMachine` handles it. The excess is dropped instead of being queued without limit.
     @Test func gossipFloodIsDropped() async throws {
         try await TransportFixture.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port

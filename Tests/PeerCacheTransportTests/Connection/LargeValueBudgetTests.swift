@@ -49,8 +49,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// This models strict writes to a voter that does not read. The writes have completed, and without a limit each value would stay queued
-    /// until its deadline.
+    /// This models strict writes with one voter that does not read its socket. The writes complete without that voter, so nothing slows the
+    /// callers down. Without a limit, each value would stay queued until its deadline.
     @Test func abandonedLargeValuesAreBounded() async throws {
         try await withFullConnection { connection, _ in
             let left = Recorder<Bool>(), over = Recorder<PeerCallError?>()

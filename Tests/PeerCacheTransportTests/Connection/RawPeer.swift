@@ -65,7 +65,8 @@ final class RawPeer {
         }
     }
 
-    /// Returns the hello, the finish and the hello frame together. Without a secret, the finish does not depend on the answer.
+    /// Returns all bytes that a dialer sends: the handshake's hello and finish messages, followed by the hello frame. They can be sent at
+    /// once because, without a secret, the finish message does not depend on the listener's answer.
     static func introduction(
         of id: PeerID, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint, hlc: UInt64 = 0
     ) -> [UInt8] {

@@ -57,8 +57,8 @@ import PeerCacheTestTraits
         #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
     }
 
-    /// A peer whose clock is too far behind would close the connection itself. The transport must reject it first, because the peer would
-    /// otherwise briefly become a member and be assigned slots.
+    /// The transport must reject a peer whose clock is too far behind, instead of waiting for that peer to close the connection. Otherwise,
+    /// the peer would briefly become a member and be assigned slots.
     @Test func helloTooFarBehindIsRejected() async throws {
         try await run { bench in
             let behind = try bench.introduction(of: Self.id, hlc: (ClusterClock.wallMilliseconds - Self.aheadMilliseconds) << 16)

@@ -39,7 +39,7 @@ import PeerCacheTestTraits
         try await relay.stop()
     }
 
-    /// Sends a value. A small request would be written directly from the calling thread if that path were enabled.
+    /// Sends a value. With a small value, this also checks that TLS disables the direct write from the calling thread.
     private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> PeerResponse? {
         let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000, isLarge = value.count > WireLimits.chunkBytes
         let answer = await connection.call(deadlineNanoseconds: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
