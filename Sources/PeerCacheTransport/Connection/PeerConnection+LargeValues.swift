@@ -69,7 +69,7 @@ extension PeerConnection {
     /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``releaseReservation(bytes:)``.
     /// - Parameters:
     ///   - isRetainedByQueue: Whether only this queue keeps the value in memory. Such values have their own limit.
-    ///   - isAbandoned: See ``call(nowNanoseconds:deadlineNanoseconds:largeValues:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
+    ///   - isAbandoned: See ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
     /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
     func reserveForRequest(
         for bytes: Int, isRetainedByQueue: Bool, isAbandoned: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64

@@ -127,7 +127,7 @@ package enum AddressResolver {
     }
 
     #if canImport(Darwin)
-    private static let unknownNames: [CInt] = [EAI_NONAME, EAI_NODATA]
+    private static let unknownNameCodes: [CInt] = [EAI_NONAME, EAI_NODATA]
     #else
     /// `EAI_NODATA` means that the name has no address. It is -5 in both glibc and musl, but Swift does not import this GNU extension.
     private static let unknownNameCodes: [CInt] = [EAI_NONAME, -5]

@@ -80,7 +80,7 @@ package final class MutualTLS: Sendable {
 
     /// Adds handlers that encrypt the channel and pass on only data from a peer with an accepted certificate. Add the frame handler after
     /// them. Must be called on the event loop.
-    /// - Parameter mayAgree: Returns whether the rate limit allows the listener a key agreement with a client at this IP address.
+    /// - Parameter allowsKeyAgreement: Returns whether the rate limit allows the listener a key agreement with a client at this IP address.
     func secure(_ channel: any Channel, isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool = { _ in true }) throws {
         let context = state.withLock { $0.context }
         let pipeline = channel.pipeline.syncOperations
@@ -184,7 +184,7 @@ package final class MutualTLS: Sendable {
     }
 
     package func reloadPeriodically() async {}
-    func secure(_ channel: any Channel, isDialer: Bool, mayAgree: @escaping (String) -> Bool = { _ in true }) throws {}
+    func secure(_ channel: any Channel, isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool = { _ in true }) throws {}
 }
 
 #endif
