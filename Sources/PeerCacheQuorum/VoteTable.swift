@@ -7,7 +7,7 @@ package final class VoteTable: Votes {
     private let digest = Atomic<UInt64>(0)
     private let slots = SlotBytes(0)
 
-    init(_ scheme: QuorumSizes) { self.quorumSizes = scheme }
+    init(_ sizes: QuorumSizes) { self.quorumSizes = sizes }
 
     /// Whether this peer votes on a slot under a placement. Check this both before and after casting a vote. A new voter may *seal* this
     /// peer in between, which makes it stop voting. The new voter might never learn of that vote, so the vote must not count.

@@ -62,16 +62,16 @@ package final class VoterDriver: Plugin {
     // MARK: Quorum sizes
 
     /// Returns the vote table for the given quorum sizes, and creates it if needed. Returns `nil` if there are too many tables.
-    package func votes(of scheme: QuorumSizes) -> VoteTable? { knownVotes(of: scheme) ?? state.withLock { add(scheme, to: &$0) } }
+    package func votes(of sizes: QuorumSizes) -> VoteTable? { knownVotes(of: sizes) ?? state.withLock { add(sizes, to: &$0) } }
 
     /// Returns the vote table for the given quorum sizes, or `nil` if there is none yet. This does not wait for the machines.
-    func knownVotes(of scheme: QuorumSizes) -> VoteTable? { summary.withLock { $0.votes.first { $0.quorumSizes == scheme } } }
+    func knownVotes(of sizes: QuorumSizes) -> VoteTable? { summary.withLock { $0.votes.first { $0.quorumSizes == sizes } } }
 
-    private func add(_ scheme: QuorumSizes, to state: inout State) -> VoteTable? {
-        if let known = knownVotes(of: scheme) { return known }
+    private func add(_ sizes: QuorumSizes, to state: inout State) -> VoteTable? {
+        if let known = knownVotes(of: sizes) { return known }
         guard state.voters.count < Self.quorumSizesMax else { return nil }
-        let votes = VoteTable(scheme)
-        state.voters.append(Voter(votes: votes, machine: VoterMachine(configuration, quorumSizes: scheme, me: state.me)))
+        let votes = VoteTable(sizes)
+        state.voters.append(Voter(votes: votes, machine: VoterMachine(configuration, quorumSizes: sizes, me: state.me)))
         summarize(state)
         voterAdded.notify()
         return votes
@@ -107,7 +107,7 @@ package final class VoterDriver: Plugin {
                 state.voters.indices.map { (state.voters[$0].votes.quorumSizes, step(input, $0, &state)) }
             }
             placementEffects.withLock { $0 = effects }
-        case .didChangePlacement: for (scheme, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) { send(effects, scheme) }
+        case .didChangePlacement: for (sizes, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) { send(effects, sizes) }
         case .newIdentity(let me): startOver(as: me)
         default: break
         }
@@ -123,12 +123,12 @@ package final class VoterDriver: Plugin {
 
     /// Schedules a tick of the machines, unless one is still waiting for the queue.
     package func tick() {
-        let schemes = summary.withLock { $0.votes.map(\.quorumSizes) }
-        guard !schemes.isEmpty, !isTickScheduled.exchange(true, ordering: .relaxed) else { return }
+        let allSizes = summary.withLock { $0.votes.map(\.quorumSizes) }
+        guard !allSizes.isEmpty, !isTickScheduled.exchange(true, ordering: .relaxed) else { return }
         executor.execute { [self] in
             self.isTickScheduled.store(false, ordering: .relaxed)
             if cluster.tasks.isStopped { return }
-            for scheme in schemes { self.handle(.tick, scheme) }
+            for sizes in allSizes { self.handle(.tick, sizes) }
             self.cluster.changes.notify()  // Wake a leaving peer, which waits for `pendingHandoffCount` to reach zero.
         }
     }
@@ -139,7 +139,7 @@ package final class VoterDriver: Plugin {
     ///     otherwise a backlog would never shrink.
     ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
     package func respond(
-        _ seal: Seal, _ scheme: QuorumSizes, until deadline: Int64,
+        _ seal: Seal, _ sizes: QuorumSizes, until deadline: Int64,
         completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
         guard queuedSeals.add(1, ordering: .relaxed).newValue <= Self.maxQueuedSeals else {
@@ -148,14 +148,14 @@ package final class VoterDriver: Plugin {
         }
         executor.execute {
             self.queuedSeals.subtract(1, ordering: .relaxed)
-            completion(ClusterClock.monotonicNanoseconds < deadline ? self.respond(seal, scheme) : nil)
+            completion(ClusterClock.monotonicNanoseconds < deadline ? self.respond(seal, sizes) : nil)
         }
     }
 
-    private func respond(_ seal: Seal, _ scheme: QuorumSizes) -> SealResponse? {
+    private func respond(_ seal: Seal, _ sizes: QuorumSizes) -> SealResponse? {
         let (response, isNew): (SealResponse?, Bool) = state.withLock { state in
-            guard let position = state.voters.firstIndex(where: { $0.votes.quorumSizes == scheme }) else {
-                return (nil, add(scheme, to: &state) != nil)
+            guard let position = state.voters.firstIndex(where: { $0.votes.quorumSizes == sizes }) else {
+                return (nil, add(sizes, to: &state) != nil)
             }
             return (state.voters[position].machine.answer(seal), false)
         }
@@ -177,11 +177,11 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func handle(_ input: VoterMachine.Input, _ scheme: QuorumSizes) {
+    private func handle(_ input: VoterMachine.Input, _ sizes: QuorumSizes) {
         let effects = state.withLock { state in
-            state.voters.firstIndex { $0.votes.quorumSizes == scheme }.map { step(input, $0, &state) } ?? []
+            state.voters.firstIndex { $0.votes.quorumSizes == sizes }.map { step(input, $0, &state) } ?? []
         }
-        send(effects, scheme)
+        send(effects, sizes)
     }
 
     // MARK: Effects
@@ -199,16 +199,16 @@ package final class VoterDriver: Plugin {
     }
 
     private func apply(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
-        let scheme = voter.votes.quorumSizes
-        replicas.voterSlots[scheme] = voter.machine.storedSlots
+        let sizes = voter.votes.quorumSizes
+        replicas.voterSlots[sizes] = voter.machine.storedSlots
         for effect in effects {
             switch effect {
-            case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.quorumSizes == scheme }.map(\.index))
-            case .discard(let slot): replicator.discard(slot, replicas) { $0.quorumSizes == scheme }
+            case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.quorumSizes == sizes }.map(\.index))
+            case .discard(let slot): replicator.discard(slot, replicas) { $0.quorumSizes == sizes }
             case .reset(let slot):
                 // Raise the slot's eviction watermarks above all earlier writes, so that reads of those writes miss.
                 let stamp = cluster.makeStamp(above: .zero)
-                let droppedCaches = Set(caches.all.filter { $0.quorumSizes == scheme }.map(\.index))  // Used only for lookups.
+                let droppedCaches = Set(caches.all.filter { $0.quorumSizes == sizes }.map(\.index))  // Used only for lookups.
                 for bucket in BucketIndex.all(of: slot) {
                     let watermark = { (cache: CacheIndex) in droppedCaches.contains(cache) ? stamp : .zero }
                     replicator.store.dropStaleEntries(bucket, now: cluster.clock.tick(), below: watermark)
@@ -218,7 +218,7 @@ package final class VoterDriver: Plugin {
                 let caches = caches.byIndex
                 var new = slots
                 new.subtract(voter.published)
-                for slot in new.slots { replicator.store.endTransfer(slot) { caches[$0]?.quorumSizes == scheme } }
+                for slot in new.slots { replicator.store.endTransfer(slot) { caches[$0]?.quorumSizes == sizes } }
                 publish(slots, &voter)
             case .call, .synchronize: break
             }
@@ -230,26 +230,26 @@ package final class VoterDriver: Plugin {
         voter.published = slots
     }
 
-    private func send(_ effects: [VoterMachine.Effect], _ scheme: QuorumSizes) {
+    private func send(_ effects: [VoterMachine.Effect], _ sizes: QuorumSizes) {
         for effect in effects {
             switch effect {
             case .call(let id, let request, let other):
                 let executor = if case .pull = request { transferExecutor } else { executor }
                 let task = cluster.tasks.start(on: executor) {
-                    self.handle(.answered(id, await self.send(request, scheme, of: other)), scheme)
+                    self.handle(.answered(id, await self.send(request, sizes, of: other)), sizes)
                 }
                 // Too many tasks are running, so the machine has to ask again later.
-                if task == nil { handle(.answered(id, .none), scheme) }
+                if task == nil { handle(.answered(id, .none), sizes) }
             case .synchronize(let other): cluster.synchronize(with: other)
             case .adopt, .discard, .votes, .reset: break
             }
         }
     }
 
-    private func send(_ request: VoterMachine.Request, _ scheme: QuorumSizes, of other: PeerID) async -> VoterMachine.Response {
+    private func send(_ request: VoterMachine.Request, _ sizes: QuorumSizes, of other: PeerID) async -> VoterMachine.Response {
         switch request {
         case .seal(let seal):
-            let message = Message(.seal(placement: seal.placement), body: PayloadEncoder.seal(seal, scheme))
+            let message = Message(.seal(placement: seal.placement), body: PayloadEncoder.seal(seal, sizes))
             let response = await cluster.call(other, message, timeout: Replicator.transferTimeout)
             if case .notOwner = response { return .placementMismatch }
             guard case .body(let body) = response else { return .none }
@@ -260,7 +260,7 @@ package final class VoterDriver: Plugin {
         case .pull(let pull):
             let message = Message(.pull(allowsExpired: true), body: PayloadEncoder.pull(pull))
             guard case .body(let body) = await cluster.call(other, message, timeout: Replicator.requestTimeout),
-                let batch = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, quorumSizes: scheme) })
+                let batch = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, quorumSizes: sizes) })
             else { return .none }
             let (result, _) = await replicator.finish(batch, from: other)
             return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)

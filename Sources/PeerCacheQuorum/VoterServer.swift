@@ -30,10 +30,10 @@ package struct VoterServer: Plugin {
 
     package func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
-        case .quorumRead(let scheme, let placement, let value):
-            if let ballot = ballot(message, scheme, placement) { read(message, value, ballot) }
-        case .quorumStore(let scheme, let placement, let stamp):
-            if let ballot = ballot(message, scheme, placement) { store(message, stamp, ballot) }
+        case .quorumRead(let sizes, let placement, let value):
+            if let ballot = ballot(message, sizes, placement) { read(message, value, ballot) }
+        case .quorumStore(let sizes, let placement, let stamp):
+            if let ballot = ballot(message, sizes, placement) { store(message, stamp, ballot) }
         case .seal(let placement): seal(message, under: placement)
         default: return false
         }
@@ -41,13 +41,13 @@ package struct VoterServer: Plugin {
     }
 
     /// Returns the context for voting on a request. If this peer cannot vote on it, this refuses the request and returns `nil`.
-    private func ballot(_ message: IncomingMessage, _ scheme: QuorumSizes?, _ placement: UInt64) -> Ballot? {
+    private func ballot(_ message: IncomingMessage, _ sizes: QuorumSizes?, _ placement: UInt64) -> Ballot? {
         let reply = message.reply, cache = voters.caches[message.cache]
-        guard let scheme, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.quorumSizes == scheme }) ?? true else {
-            reply.reject(scheme == nil ? .malformed : .incompatible)
+        guard let sizes, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.quorumSizes == sizes }) ?? true else {
+            reply.reject(sizes == nil ? .malformed : .incompatible)
             return nil
         }
-        guard let votes = cache?.votes as? VoteTable ?? voters.knownVotes(of: scheme) else {
+        guard let votes = cache?.votes as? VoteTable ?? voters.knownVotes(of: sizes) else {
             reply.send(abstention(under: placement))
             return nil
         }
@@ -100,8 +100,8 @@ package struct VoterServer: Plugin {
 
     private func seal(_ message: IncomingMessage, under placement: UInt64) {
         let reply = message.reply, replicator = voters.replicator
-        guard let (seal, scheme) = try? PayloadDecoder.seal(message.body, placement: placement) else { return reply.reject(.malformed) }
-        voters.respond(seal, scheme, until: message.deadline) { [cluster] response in
+        guard let (seal, sizes) = try? PayloadDecoder.seal(message.body, placement: placement) else { return reply.reject(.malformed) }
+        voters.respond(seal, sizes, until: message.deadline) { [cluster] response in
             guard let response else { return reply.send(cluster.notOwner) }
             let bytes = PayloadEncoder.sealAnswer(
                 response, clearWatermarks: replicator.slotExchange.clearedCaches, tags: replicator.store.legacyTagRemovals)

@@ -143,8 +143,8 @@ import PeerCacheTestTraits
         #expect(time.reading(at: 0) >> 16 == Self.wall)
         var newcomer = ClusterTime(now: 0, wallMilliseconds: Self.wall)
         _ = newcomer.handleHello(id, .max, weight: .max, members: 1, at: 0, wall: { .max })
-        let minted = newcomer.nextReading(above: .max, at: Self.second)
-        #expect(minted > 0)
+        let reading = newcomer.nextReading(above: .max, at: Self.second)
+        #expect(reading > 0)
     }
 }
 

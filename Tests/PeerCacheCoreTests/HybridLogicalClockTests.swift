@@ -20,11 +20,11 @@ import PeerCacheTestTraits
         #expect(clock.last >> 16 == 6)
     }
 
-    @Test func mintExceedsGivenClock() {
+    @Test func nextReadingExceedsGivenClock() {
         var clock = HybridLogicalClock()
         let remote: UInt64 = 1400 << 16
-        let minted = clock.nextReading(above: remote, wallMilliseconds: 1000)
-        #expect(minted == remote + 1)
+        let reading = clock.nextReading(above: remote, wallMilliseconds: 1000)
+        #expect(reading == remote + 1)
     }
 
     @Test func mergeRejectsReadingsTooFarAhead() {

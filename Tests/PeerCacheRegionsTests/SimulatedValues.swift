@@ -101,7 +101,7 @@ struct SimulatedValues {
 
     // MARK: Operations within a region
 
-    private mutating func mint(_ region: Int) -> UInt64 {
+    private mutating func makeStamp(_ region: Int) -> UInt64 {
         regions[region].clock += 1
         return regions[region].clock
     }
@@ -110,7 +110,7 @@ struct SimulatedValues {
         rows[key] += 1
         if now - writtenAt[key] < 200 { conflicts += 1 }
         writtenAt[key] = now
-        let stamp = mint(region), peer = regions[region].owners[key]
+        let stamp = makeStamp(region), peer = regions[region].owners[key]
         regions[region].entries[key] = CachedEntry(version: rows[key], stamp: stamp)
         for other in regions.indices where other != region {
             regions[region].outboxes[peer][other].enqueue(
@@ -187,7 +187,7 @@ struct SimulatedValues {
         case .follows(let transfer, let answer, let asks): replicate(transfer, after: answer, asks)
         case .loaded(let region, let key, let version, let seen):
             guard regions[region].entries[key].stamp == seen else { return }
-            regions[region].entries[key] = CachedEntry(version: version, stamp: mint(region))
+            regions[region].entries[key] = CachedEntry(version: version, stamp: makeStamp(region))
         }
     }
 
@@ -204,7 +204,7 @@ struct SimulatedValues {
             content = version
             replicatedCount += 1
         }
-        let stamp = mint(transfer.other)
+        let stamp = makeStamp(transfer.other)
         regions[transfer.other].entries[transfer.key] = CachedEntry(version: content, stamp: stamp)
         return answer(stamp, wasWritten)
     }

@@ -15,15 +15,16 @@ extension ByteStore {
         key.withUnsafeBytes { visit(id, $0.bytes, now: now, upTo: limit, withTags: withTags, body) }
     }
 
-    func set(_ id: KeyID, _ key: [UInt8], value: [UInt8], ttl: Duration?, now: Tick, mint: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
+    func set(_ id: KeyID, _ key: [UInt8], value: [UInt8], ttl: Duration?, now: Tick, makeStamp: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
-            value.withUnsafeBytes { set(id, key.bytes, value: $0.bytes, ttl: ttl, now: now, makeStamp: mint) }
+            value.withUnsafeBytes { set(id, key.bytes, value: $0.bytes, ttl: ttl, now: now, makeStamp: makeStamp) }
         }
     }
 
-    func remove(_ id: KeyID, _ key: [UInt8], version: UInt64? = nil, keep: Tick, now: Tick, mint: (Stamp) -> Stamp?) -> (WriteResult, Stamp)
-    {
-        key.withUnsafeBytes { remove(id, $0.bytes, version: version, keepUntil: keep, now: now, makeStamp: mint) }
+    func remove(_ id: KeyID, _ key: [UInt8], version: UInt64? = nil, keep: Tick, now: Tick, makeStamp: (Stamp) -> Stamp?) -> (
+        WriteResult, Stamp
+    ) {
+        key.withUnsafeBytes { remove(id, $0.bytes, version: version, keepUntil: keep, now: now, makeStamp: makeStamp) }
     }
 
     func apply(

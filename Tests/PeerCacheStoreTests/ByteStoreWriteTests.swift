@@ -57,7 +57,7 @@ import PeerCacheTestTraits
         #expect(fixture.apply(fixture.key(String(repeating: "k", count: 1024)), Fixture.stamp(10)) == .stored)
     }
 
-    @Test func mintReceivesLatestKnownStampAndLowerStampIsRejected() throws {
+    @Test func makeStampReceivesLatestKnownStampAndLowerStampIsRejected() throws {
         let fixture = try Fixture()
         let key = fixture.key("a")
         fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(3))
@@ -85,7 +85,7 @@ import PeerCacheTestTraits
         #expect(fixture.storedInfo(key)?.expiry == Tick(Fixture.now.value &+ 9))
     }
 
-    @Test func writeChangesNothingIfMintReturnsNil() throws {
+    @Test func writeChangesNothingIfMakeStampReturnsNil() throws {
         let fixture = try Fixture()
         let key = fixture.key("a"), bytes = key.bytes
         #expect(fixture.apply(key, Fixture.stamp(2)) == .stored)

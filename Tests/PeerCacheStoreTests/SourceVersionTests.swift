@@ -95,7 +95,7 @@ import PeerCacheTestTraits
         apply(Write(version: 7, stamp: 12), key, fixture)
         let value = withUnsafeBytes(of: UInt64(6).bigEndian) { Array($0) } + [1]
         let (result, _) = fixture.store.set(
-            key.id, key.bytes, value: value, ttl: nil, now: StoreFixture.now, mint: { _ in StoreFixture.stamp(30) })
+            key.id, key.bytes, value: value, ttl: nil, now: StoreFixture.now, makeStamp: { _ in StoreFixture.stamp(30) })
         #expect(result == .superseded)
         #expect(storedWrite(key, fixture) == Write(version: 7, stamp: 12))
     }
@@ -120,9 +120,9 @@ import PeerCacheTestTraits
     }
 
     @Test func quorumReadReturnsHigherVersionAndWritesItBack() throws {
-        let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
+        let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let (low, high) = (StoreFixture.stamp(15), StoreFixture.stamp(12))
-        var read = QuorumRead(scheme, voters: 3)
+        var read = QuorumRead(sizes, voters: 3)
         #expect(read.next() == .query([0, 1]))
         read.answered(0, .init(latestKnownStamp: low, hasEntry: true, hasValue: true, version: 5))
         read.answered(1, .init(latestKnownStamp: high, hasEntry: true, version: 7))

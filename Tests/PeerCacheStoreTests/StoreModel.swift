@@ -62,13 +62,13 @@ struct StoreModel {
     }
 
     mutating func write(
-        _ key: TestKey, _ stamp: Stamp, _ content: Content, isMinted: Bool, evictions: Evictions, now: Tick
+        _ key: TestKey, _ stamp: Stamp, _ content: Content, isNewStamp: Bool, evictions: Evictions, now: Tick
     ) -> WriteResult {
         guard slots.contains(key.id.slot.index) else { return .notReplica }
         if let entry = entries[key], isCleared(key, entry) { drop(key) }
-        if !isMinted, let refusal = refusal(key, stamp) { return refusal }
+        if !isNewStamp, let refusal = refusal(key, stamp) { return refusal }
         evict(evictions, sparing: key)
-        if isMinted, let refusal = refusal(key, stamp) { return refusal }
+        if isNewStamp, let refusal = refusal(key, stamp) { return refusal }
 
         var info = EntryInfo(stamp: stamp, expiry: nil, valueBytes: 0, isTombstone: false)
         var fill: UInt8 = 0

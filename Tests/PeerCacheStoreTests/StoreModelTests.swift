@@ -174,7 +174,7 @@ private struct ModelRun {
         let before = store.memory.evictions
         var knownStamp: Stamp? = nil
         let next = nextClock()
-        let mint: (Stamp) -> Stamp = {
+        let makeStamp: (Stamp) -> Stamp = {
             knownStamp = $0
             return Stamp(clock: max(next, $0.clock + 1), origin: 9)
         }
@@ -187,15 +187,15 @@ private struct ModelRun {
             if let stamp {
                 result = store.apply(key.id, bytes, value: value, stamp: stamp, ttl: ttl, kind: .fill, now: now)
             } else {
-                (result, final) = store.set(key.id, bytes, value: value, ttl: ttl, now: now, mint: mint)
+                (result, final) = store.set(key.id, bytes, value: value, ttl: ttl, now: now, makeStamp: makeStamp)
             }
         case (.tombstone(let keep), let stamp?): result = store.applyTombstone(key.id, bytes, stamp: stamp, keep: keep, now: now)
-        case (.tombstone(let keep), nil): (result, final) = store.remove(key.id, bytes, keep: keep, now: now, mint: mint)
+        case (.tombstone(let keep), nil): (result, final) = store.remove(key.id, bytes, keep: keep, now: now, makeStamp: makeStamp)
         }
         clock = max(clock, final.clock)
         let evictions = evictions(since: before, sparing: key)
-        let expected = model.write(key, final, content, isMinted: stamp == nil, evictions: evictions, now: now)
-        if stamp == nil, result != .notReplica, knownStamp == nil { return agree(true, false, "mint was not called") }
+        let expected = model.write(key, final, content, isNewStamp: stamp == nil, evictions: evictions, now: now)
+        if stamp == nil, result != .notReplica, knownStamp == nil { return agree(true, false, "makeStamp was not called") }
         return agree(result, expected, "write of \(content) at \(final), \(evictions)")
             && quotasAreRespected() && agree(store.storedInfo(key.id, bytes), model.visible(key)?.info, "entry after write")
     }

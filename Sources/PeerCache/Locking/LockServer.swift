@@ -9,8 +9,8 @@ struct LockServer: Plugin {
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
-        case .lock(let token, let waitMilliseconds, let isReadOnly, let wantsValues, let scheme):
-            guard let (request, keys) = accept(message, isForOwner: true, isStrict: scheme != nil) else { break }
+        case .lock(let token, let waitMilliseconds, let isReadOnly, let wantsValues, let quorumSizes):
+            guard let (request, keys) = accept(message, isForOwner: true, isStrict: quorumSizes != nil) else { break }
             let deadline = ClusterClock.monotonicNanoseconds + Int64(min(waitMilliseconds, Self.lockWaitMillisecondsMax)) * 1_000_000
             lock(
                 keys, KeyLock(token: token, isReadOnly: isReadOnly, deadline: deadline, connection: message.reply.connection),

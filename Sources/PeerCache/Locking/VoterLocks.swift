@@ -16,8 +16,8 @@ struct VoterLocks: Sendable {
     private var cluster: Cluster { cache.cluster }
 
     init?(_ cache: UntypedCache) {
-        guard let scheme = cache.quorumSizes else { return nil }
-        (self.cache, self.quorumSizes) = (cache, scheme)
+        guard let sizes = cache.quorumSizes else { return nil }
+        (self.cache, self.quorumSizes) = (cache, sizes)
     }
 
     private func voters(of key: HashedKey, _ routing: Routing) -> [PeerID] {

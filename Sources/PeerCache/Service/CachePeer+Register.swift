@@ -57,7 +57,7 @@ extension CachePeer {
     /// Validates the options, registers the cache in the store, and returns its index there.
     private func registerInStore(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
         try options.validate(cache: name)
-        if let scheme = options.quorumSizes, !cluster.lifecycle.isAlone { try check(scheme, cache: name) }
+        if let sizes = options.quorumSizes, !cluster.lifecycle.isAlone { try check(sizes, cache: name) }
         guard options.tier != true || configuration.tier != nil else {
             throw PeerCacheError(
                 .invalidConfiguration, "cache \"\(name)\": tier is true, but the peer has no tier; set `tier` in its configuration")
@@ -78,20 +78,20 @@ extension CachePeer {
         } catch { throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))") }
     }
 
-    private func check(_ scheme: QuorumSizes, cache name: String) throws(PeerCacheError) {
+    private func check(_ sizes: QuorumSizes, cache name: String) throws(PeerCacheError) {
         guard configuration.minimumPeers != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\" is strict (readFrom + ackedBy > copies), and minimumPeers is nil; set it to more than half of the "
                     + "peers that you start, so that a partitioned minority cannot form a new cluster")
         }
-        guard scheme.sealQuorum(of: scheme.copies) < scheme.copies || configuration.strictResetAfter != nil else {
+        guard sizes.sealQuorum(of: sizes.copies) < sizes.copies || configuration.strictResetAfter != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
-                "cache \"\(name)\" with copies \(scheme.copies), readFrom \(scheme.readFrom) and ackedBy \(scheme.ackedBy) cannot survive "
+                "cache \"\(name)\" with copies \(sizes.copies), readFrom \(sizes.readFrom) and ackedBy \(sizes.ackedBy) cannot survive "
                     + "the loss of a peer, and strictResetAfter is nil; set it, or use copies 3, readFrom 2 and ackedBy 2")
         }
-        guard voters.votes(of: scheme) != nil else {
+        guard voters.votes(of: sizes) != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\": strict caches already use the maximum of \(VoterDriver.quorumSizesMax) combinations of copies, readFrom "

@@ -46,7 +46,7 @@ package struct ReplicationProgress: Sendable {
     package mutating func reset() { (replicatedThrough, round) = (0, nil) }
 
     /// The replicas and slots to confirm in this round, or `nil` if no round is running or some of its writes have not been sent yet.
-    package var sentInRound: [(holder: PeerID, slots: SlotSet)]? {
+    package var sentInRound: [(replica: PeerID, slots: SlotSet)]? {
         guard round != nil, writers[1 - bufferIndex] == 0 else { return nil }
         return sent[1 - bufferIndex].sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }

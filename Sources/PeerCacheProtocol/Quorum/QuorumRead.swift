@@ -73,9 +73,9 @@ package struct QuorumRead: Sendable {
     /// - Parameters:
     ///   - voters: The number of voters in the slot's list.
     ///   - responsesMin: The number of responses needed to report a miss. A value below `readFrom` is treated as `readFrom`.
-    package init(_ scheme: QuorumSizes, voters: Int, responsesMin: Int = 0) {
-        self.quorumSizes = scheme
-        self.responsesMin = max(responsesMin, scheme.readFrom)
+    package init(_ sizes: QuorumSizes, voters: Int, responsesMin: Int = 0) {
+        self.quorumSizes = sizes
+        self.responsesMin = max(responsesMin, sizes.readFrom)
         self.voters = Array(repeating: .idle, count: max(0, voters))
         writes = Array(repeating: .none, count: max(0, voters))
     }

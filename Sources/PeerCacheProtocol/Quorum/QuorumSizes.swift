@@ -125,12 +125,12 @@ package struct OpenLists: Hashable, Sendable {
     ///   - votedAt: The clock reading of this peer's last vote under that placement, or `nil` if it did not vote.
     ///   - shared: The lists already recorded for other slots. Equal lists share their arrays, which makes comparing them cheap.
     mutating func leave(
-        _ voters: [PeerID], entered: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?, shared: inout Set<VoterList>
+        _ voters: [PeerID], adoptedAt: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?, shared: inout Set<VoterList>
     ) {
         let since = max(since, votedAt ?? 0)
         var list = self[voters.sorted()] ?? VoterList(voters: voters, since: since)
         list.merge(since: since)
-        list.adoptedAt = entered
+        list.adoptedAt = adoptedAt
         list.closingPlacements = []
         if let votedAt {
             // A digest can recur once departed members have been purged. Listing it twice would count this peer as two voters.

@@ -32,8 +32,8 @@ package struct QuorumWrite: Sendable {
     package private(set) var stamp: Stamp?
 
     /// - Parameter stamp: An existing stamp to reuse, from a load's lease or an attempt under an earlier placement, or `nil` for a new one.
-    package init(_ scheme: QuorumSizes, voters: Int, stamp: Stamp?) {
-        self.quorumSizes = scheme
+    package init(_ sizes: QuorumSizes, voters: Int, stamp: Stamp?) {
+        self.quorumSizes = sizes
         self.voters = Array(repeating: .idle, count: max(0, voters))
         self.stamp = stamp
         acks = Array(repeating: .none, count: max(0, voters))

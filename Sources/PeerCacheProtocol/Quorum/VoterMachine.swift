@@ -233,7 +233,7 @@ package struct VoterMachine: Sendable {
         guard isVoting || sealedByOthers.contains(slot) else { return }
         slotsWithLists.insert(slot)
         lists[slot.index].leave(
-            voters(slot), entered: adoptedAt, since: since, placement.digest, votedAt: isVoting ? votedAt : nil, shared: &shared)
+            voters(slot), adoptedAt: adoptedAt, since: since, placement.digest, votedAt: isVoting ? votedAt : nil, shared: &shared)
     }
 
     // MARK: Responding to seals

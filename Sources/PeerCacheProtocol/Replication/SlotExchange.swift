@@ -83,12 +83,12 @@ package struct SlotExchange {
     }
 
     /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its quorum sizes.
-    private func context(_ scheme: QuorumSizes?, isRepair: Bool = false) -> BatchContext {
+    private func context(_ sizes: QuorumSizes?, isRepair: Bool = false) -> BatchContext {
         BatchContext(
             cache: { byName[Array($0)] },
-            isReplica: { cache, slot in (isRepair || byIndex[cache]?.quorumSizes == scheme) && isReplica(ownIndex, cache, slot) },
-            isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.quorumSizes == scheme } ?? false },
-            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, evictsUnknownCaches: scheme != nil)
+            isReplica: { cache, slot in (isRepair || byIndex[cache]?.quorumSizes == sizes) && isReplica(ownIndex, cache, slot) },
+            isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.quorumSizes == sizes } ?? false },
+            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, evictsUnknownCaches: sizes != nil)
     }
 
     // MARK: Anti-entropy

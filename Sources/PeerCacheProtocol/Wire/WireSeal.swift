@@ -4,9 +4,9 @@ package import PeerCacheCore
 package import PeerCacheStore
 
 extension PayloadEncoder {
-    package static func seal(_ seal: Seal, _ scheme: QuorumSizes) -> [UInt8] {
+    package static func seal(_ seal: Seal, _ sizes: QuorumSizes) -> [UInt8] {
         packed(peercache__seal__init) { message, arena in
-            (message.copies, message.read_from, message.acked_by) = (UInt32(scheme.copies), UInt32(scheme.readFrom), UInt32(scheme.ackedBy))
+            (message.copies, message.read_from, message.acked_by) = (UInt32(sizes.copies), UInt32(sizes.readFrom), UInt32(sizes.ackedBy))
             message.query = seal.isQuery ? 1 : 0
             message.since = seal.since
             message.slots = arena.data(seal.slots.bytes)
@@ -47,11 +47,11 @@ extension PayloadDecoder {
     package static func seal(_ bytes: UnsafeRawBufferPointer, placement: UInt64) throws(WireError) -> (Seal, QuorumSizes) {
         try unpack(bytes, peercache__seal__init) { message throws(WireError) in
             let (copies, readFrom, ackedBy) = (Int(message.copies), Int(message.read_from), Int(message.acked_by))
-            guard let scheme = QuorumSizes(copies: copies, readFrom: readFrom, ackedBy: ackedBy) else { throw .undecodable }
+            guard let sizes = QuorumSizes(copies: copies, readFrom: readFrom, ackedBy: ackedBy) else { throw .undecodable }
             let lists = try lists(message.lists, message.n_lists)
             let slots = try slots(message.slots)
             guard slots.count <= Seal.slotsMax else { throw .tooManyItems }
-            return (Seal(placement: placement, slots: slots, lists: lists, since: message.since, isQuery: message.query != 0), scheme)
+            return (Seal(placement: placement, slots: slots, lists: lists, since: message.since, isQuery: message.query != 0), sizes)
         }
     }
 

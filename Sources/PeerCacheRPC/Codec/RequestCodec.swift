@@ -99,15 +99,15 @@ extension Request {
         case .announceCaches: wire.kind = .introduce
         case .status: wire.kind = .status
         case .compareEverywhere(let stamp, let placement): (wire.kind, wire.stamp, wire.placement) = (.everywhere, stamp, placement)
-        case .quorumRead(let scheme, let placement, let value):
-            (wire.kind, wire.quorumCode, wire.placement) = (.read, scheme?.code ?? 0, placement)
+        case .quorumRead(let sizes, let placement, let value):
+            (wire.kind, wire.quorumCode, wire.placement) = (.read, sizes?.code ?? 0, placement)
             set(RequestFlags.value.union(.tags), if: value != .none)
             set(.small, if: value == .ifSmall)
-        case .quorumStore(let scheme, let placement, let stamp):
-            (wire.kind, wire.quorumCode, wire.placement, wire.stamp) = (.store, scheme?.code ?? 0, placement, stamp)
+        case .quorumStore(let sizes, let placement, let stamp):
+            (wire.kind, wire.quorumCode, wire.placement, wire.stamp) = (.store, sizes?.code ?? 0, placement, stamp)
         case .seal(let placement): (wire.kind, wire.placement) = (.seal, placement)
-        case .lock(let token, let wait, let isReadOnly, let wantsValues, let scheme):
-            (wire.kind, wire.updateLock, wire.ttlMilliseconds, wire.quorumCode) = (.lock, token, wait, scheme?.code ?? 0)
+        case .lock(let token, let wait, let isReadOnly, let wantsValues, let sizes):
+            (wire.kind, wire.updateLock, wire.ttlMilliseconds, wire.quorumCode) = (.lock, token, wait, sizes?.code ?? 0)
             set(.readOnly, if: isReadOnly)
             set(.value, if: wantsValues)
         case .unlock(let token): (wire.kind, wire.updateLock) = (.unlock, token)
@@ -124,7 +124,7 @@ extension Request {
         // Observers do not receive invalidations, so they must not keep near-cache entries.
         let usesNear = has(.near) && role == .peer
         var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.fromRegion)) }
-        var scheme: QuorumSizes? { QuorumSizes(code: wire.quorumCode) }
+        var sizes: QuorumSizes? { QuorumSizes(code: wire.quorumCode) }
         self =
             switch wire.kind {
             case .get where has(.fallback) && has(.transfer): .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
@@ -161,13 +161,13 @@ extension Request {
             case .introduce: .announceCaches
             case .status: .status
             case .everywhere: .compareEverywhere(wire.stamp, placement: wire.placement)
-            case .read: .quorumRead(scheme, placement: wire.placement, value: !has(.value) ? .none : has(.small) ? .ifSmall : .always)
-            case .store: .quorumStore(scheme, placement: wire.placement, wire.stamp)
+            case .read: .quorumRead(sizes, placement: wire.placement, value: !has(.value) ? .none : has(.small) ? .ifSmall : .always)
+            case .store: .quorumStore(sizes, placement: wire.placement, wire.stamp)
             case .seal: .seal(placement: wire.placement)
             case .lock:
                 .lock(
                     token: wire.updateLock, waitMilliseconds: wire.ttlMilliseconds ?? 0, isReadOnly: has(.readOnly),
-                    wantsValues: has(.value), quorumSizes: scheme)
+                    wantsValues: has(.value), quorumSizes: sizes)
             case .unlock: .unlock(token: wire.updateLock)
             case .validate: .validate(since: wire.expectedStamp)
             case .outdate: .invalidateFromRegion(digest: wire.digest, expected: wire.expectedStamp)

@@ -97,14 +97,14 @@ import PeerCacheTestTraits
     }
 
     @Test func expiredSealRequestsAreNotAnswered() async throws {
-        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), scheme = try #require(options.quorumSizes)
+        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), sizes = try #require(options.quorumSizes)
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { peer in
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)
         } _: { cluster in
             let peer = cluster.peers[0], seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
             func answer(until deadline: Int64) async -> SealResponse? {
                 await withCheckedContinuation { continuation in
-                    peer.voters.respond(seal, scheme, until: deadline) { continuation.resume(returning: $0) }
+                    peer.voters.respond(seal, sizes, until: deadline) { continuation.resume(returning: $0) }
                 }
             }
             #expect(await answer(until: 0) == nil)

@@ -62,11 +62,11 @@ import PeerCacheTestTraits
 
     @Test func sealRequestsAreRefusedWhenTheQueueIsFull() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
+        let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let isRefused = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
             // Send two more requests than the queue holds, because the first request may already have left the queue to wait for the lock.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
-                peer.voters.respond(Seal(placement: 0, slots: SlotSet()), scheme, until: .max) { if $0 == nil { done() } }
+                peer.voters.respond(Seal(placement: 0, slots: SlotSet()), sizes, until: .max) { if $0 == nil { done() } }
             }
         }
         #expect(isRefused)
@@ -94,12 +94,12 @@ import PeerCacheTestTraits
         _ kind: RequestKind, _ peer: CachePeer, over connection: PeerConnection,
         completion: @escaping @Sendable (PeerConnection.CallResult) -> Void
     ) {
-        guard let slot = Slot(index: 0), let scheme = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { return }
+        guard let slot = Slot(index: 0), let sizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { return }
         let digest = peer.cluster.table.routing.digest, slots = SlotSet([slot])
         let value =
             switch kind {
             case .claim: PayloadEncoder.reportRequest(slots)
-            case .seal: PayloadEncoder.seal(Seal(placement: digest, slots: slots), scheme)
+            case .seal: PayloadEncoder.seal(Seal(placement: digest, slots: slots), sizes)
             case .compare:
                 PayloadEncoder.compare([BucketSummary(index: BucketIndex(hash: 0), watermark: .zero, digest: BucketDigest())])
             default: [UInt8]()
@@ -110,7 +110,7 @@ import PeerCacheTestTraits
                 var request = WireRequest(kind: kind, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 request.placement = digest
-                request.quorumCode = scheme.code
+                request.quorumCode = sizes.code
                 request.value = value
                 frames.append(request)
             }

@@ -18,7 +18,7 @@ import PeerCacheTestTraits
         progress.willSend(first, slot: try slot(3), to: [replica])
         progress.endWrite(first)
         let copies = try #require(progress.sentInRound), third = try slot(3)
-        #expect(copies.count == 1 && copies[0].holder == replica && copies[0].slots.contains(third))
+        #expect(copies.count == 1 && copies[0].replica == replica && copies[0].slots.contains(third))
         progress.endRound(hasUnreportedMisses: false)
         #expect(progress.replicatedThrough == 10)
         progress.beginRound(clock: 20)

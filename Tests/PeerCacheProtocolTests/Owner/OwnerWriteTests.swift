@@ -7,30 +7,30 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct OwnerWriteTests {
     @Test func ownerThatStopsServingStoresNothing() {
         for var write in [OwnerWrite(ackedBy: 1, isCallerLocal: false), OwnerWrite(removingOlderThan: stamp(5))] {
-            let minted = write.stamp(above: stamp(1), makeStamp: { $0.successor }, isServing: { false })
-            #expect(minted == nil)
+            let newStamp = write.stamp(above: stamp(1), makeStamp: { $0.successor }, isServing: { false })
+            #expect(newStamp == nil)
             #expect(write.next(after: .aborted, others: 1) == .refuse)
         }
     }
 
     /// The ownership lease can lapse while the process is paused just before it creates the stamp. Checking the lease afterwards detects
     /// this.
-    @Test func leaseIsCheckedAfterStampIsMinted() {
+    @Test func leaseIsCheckedAfterStampIsCreated() {
         var write = OwnerWrite(ackedBy: 1, isCallerLocal: false), isServing = true
-        let minted = write.stamp(above: stamp(1)) {
+        let newStamp = write.stamp(above: stamp(1)) {
             isServing = false
             return $0.successor
         } isServing: {
             isServing
         }
-        #expect(minted == nil)
+        #expect(newStamp == nil)
     }
 
     @Test func updateIsStoredOnlyIfLatestKnownStampIsUnchanged() {
-        func step(known: Stamp, mint: (Stamp) -> Stamp?) -> OwnerWrite.Step {
+        func step(known: Stamp, makeStamp: (Stamp) -> Stamp?) -> OwnerWrite.Step {
             var write = OwnerWrite(ackedBy: 1, isCallerLocal: false, expectedStamp: stamp(5))
-            let minted = write.stamp(above: known, makeStamp: mint, isServing: { true })
-            return write.next(after: minted == nil ? .aborted : .stored, others: 1)
+            let newStamp = write.stamp(above: known, makeStamp: makeStamp, isServing: { true })
+            return write.next(after: newStamp == nil ? .aborted : .stored, others: 1)
         }
         #expect(step(known: stamp(6)) { $0.successor } == .conflict)
         #expect(step(known: stamp(5)) { _ in nil } == .tooLate)

@@ -11,7 +11,7 @@ import PeerCacheTestTraits
     /// rolling restarts.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)
-        let scheme = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
+        let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
         var configuration = VoterConfiguration(minimumPeers: 2)
         configuration.voterWaitTime = .zero
@@ -31,7 +31,7 @@ import PeerCacheTestTraits
             return answer
         }
         func isFetched(knowsFirst: Bool) -> Bool {
-            var machine = VoterMachine(configuration, quorumSizes: scheme, me: me)
+            var machine = VoterMachine(configuration, quorumSizes: sizes, me: me)
             var effects: [VoterMachine.Effect] = []
             machine.handle(.placement(placement, present: [both, once]), now: Instant(nanoseconds: 1, hlc: 1_000), into: &effects)
             for round in 1...20 {

@@ -26,7 +26,7 @@ import PeerCacheTestTraits
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
         let (me, p, b) = (ids[0], ids[1], ids[2])
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 9, ranks: Placement.ranksMax)
-        let scheme = QuorumSizes.majorityOfThree
+        let sizes = QuorumSizes.majorityOfThree
         var configuration = VoterConfiguration(minimumPeers: 3)
         configuration.voterWaitTime = .zero
         configuration.slotRange = 0..<200
@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         #expect(times[slot] > 100)
 
         func isFetched(discardedByP discarded: [SlotsSince]) -> Bool {
-            var machine = VoterMachine(configuration, quorumSizes: scheme, me: me)
+            var machine = VoterMachine(configuration, quorumSizes: sizes, me: me)
             var effects: [VoterMachine.Effect] = []
             machine.handle(.placement(placement, present: Array(ids.dropFirst())), now: Instant(nanoseconds: 1, hlc: 1_000), into: &effects)
             for round in 1...20 {

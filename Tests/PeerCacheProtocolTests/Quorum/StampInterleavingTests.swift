@@ -18,7 +18,7 @@ import PeerCacheTestTraits
     }
 
     /// The first writer's clock is ahead. The random search finds this with seed 13.
-    @Test func writerWithSlowClockMintsStampAboveEarlierWrite() throws {
+    @Test func writerWithSlowClockCreatesStampAboveEarlierWrite() throws {
         try expectViolation(of: .onePhaseStamp) { mutant in
             var stage = try stage(mutant)
             stage.setOffset(400, of: a)
@@ -74,7 +74,7 @@ import PeerCacheTestTraits
     }
 
     /// The new process also uses a different origin tag in its stamps.
-    @Test func successorWithSlowerClockMintsStampAboveItsPredecessor() throws {
+    @Test func successorWithSlowerClockCreatesStampAboveItsPredecessor() throws {
         var stage = try stage(nil, offsets: [5_000, 0, 0])
         let before = stage.latestKnownStamp(b)
         stage.crash(a)

@@ -69,8 +69,8 @@ import PeerCacheTestTraits
     /// Three of five voters move to a new voter list. They are a majority, but only the other two voters have the last completed write.
     @Test func majorityOfFormerVotersIsNotEnoughIfMinorityCanWrite() throws {
         try expectViolation(of: .sealQuorumIsMajority) { mutant in
-            let scheme = try #require(QuorumSizes(copies: 5, readFrom: 4, ackedBy: 2))
-            var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 7), quorumSizes: scheme, minimumPeers: 5, mutant: mutant)
+            let sizes = try #require(QuorumSizes(copies: 5, readFrom: 4, ackedBy: 2))
+            var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 7), quorumSizes: sizes, minimumPeers: 5, mutant: mutant)
             stage.table([0, 1, 2, 3, 4])
             stage.settle([0, 1, 2, 3, 4])
             #expect(stage.write(1, at: 0, asking: [0, 1, 2, 3, 4]) == .done)
@@ -181,9 +181,9 @@ import PeerCacheTestTraits
     /// The voter list shrinks from five peers to three, including A and B. A later list seals fewer peers, so A and B must first fetch all
     /// writes of the five-peer list.
     @Test func smallerListInheritsAllWritesOfLargerList() throws {
-        let scheme = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
+        let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
         let (a, b, c, d, e, f) = (0, 1, 2, 3, 4, 5)
-        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 6), quorumSizes: scheme, minimumPeers: 3)
+        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 6), quorumSizes: sizes, minimumPeers: 3)
         stage.table([a, b, c, d, e])
         stage.settle([a, b, c, d, e])
         #expect(stage.write(1, at: a, asking: [a, b, c], reaching: [a, b, c, d, e]) == .done)
@@ -204,11 +204,11 @@ import PeerCacheTestTraits
     /// P becomes the only voter of a smaller list, and has every earlier write. P must still report that it voted in the previous, larger
     /// list.
     @Test func peerWithAllDataStillReportsListsInWhichItVoted() throws {
-        let scheme = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
+        let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
         let order = try ScriptedQuorum.order(of: 10)
         let (p, q, r, s, t) = (order[0], order[1], order[2], order[3], order[4])
         let (a, b, c, d, e) = (order[5], order[6], order[7], order[8], order[9])
-        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 10), quorumSizes: scheme, minimumPeers: 3)
+        var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 10), quorumSizes: sizes, minimumPeers: 3)
         stage.table([a, b, c, d, e])
         stage.settle([a, b, c, d, e])
         #expect(stage.write(1, at: a, asking: [a, b, c], reaching: [a, b, c, d, e]) == .done)

@@ -117,7 +117,7 @@ import PeerCacheTestTraits
     /// The stamp of the first load must be created when the loader starts, not when the value is registered. The load runs in a separate
     /// task, so the test reads the clock right after registering and repeats until it sees a later stamp. A stamp from the registration
     /// would always be earlier.
-    @Test func theStampIsMintedWhenTheLoaderStarts() async throws {
+    @Test func stampIsCreatedWhenTheLoaderStarts() async throws {
         let peer = try CachePeer.alone()
         var round = 0
         try await eventually("a load has a stamp from after its registration", seconds: 5) {

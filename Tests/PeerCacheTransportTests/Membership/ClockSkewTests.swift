@@ -45,7 +45,7 @@ import PeerCacheTestTraits
         await listener.stop()
     }
 
-    @Test func mintNeverExceedsItsLimit() {
+    @Test func nextReadingNeverExceedsItsLimit() {
         let clock = ClusterClock(), now = clock.reading() >> 16
         #expect(clock.nextReading(above: 0, until: now - 1) == nil)
         #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
         #expect(clock.merge((now + 5_000) << 16))
         #expect(clock.nextReading(above: 0, until: now + 4_000) == nil)
         #expect(clock.nextReading(above: (now + 8_000) << 16, until: now + 7_000) == nil)
-        #expect(clock.reading() >> 16 >= now + 8_000, "the clock advances even if minting is refused")
+        #expect(clock.reading() >> 16 >= now + 8_000, "the clock advances even if a reading is refused")
         #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
     }
 

@@ -135,7 +135,7 @@ package struct QuorumScenario: Sendable {
 extension QuorumSizes {
     /// Three replicas with read and write quorums of two.
     package static var majorityOfThree: QuorumSizes {
-        guard let scheme = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { preconditionFailure("R + W > N holds") }
-        return scheme
+        guard let sizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { preconditionFailure("R + W > N holds") }
+        return sizes
     }
 }

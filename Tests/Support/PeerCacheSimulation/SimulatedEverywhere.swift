@@ -362,10 +362,10 @@ package struct SimulatedEverywhere {
         peers[index].sharedValue = value
         guard peers[index].machine.visibleStamp == stamp else { return }
         if value.schema != peers[index].schema { fail("readers see a value with a different schema") }
-        recordVisible(index, stamp, value.version, after: before)
+        recordVisible(index, stamp, value.version, previous: before)
     }
 
-    private mutating func recordVisible(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
+    private mutating func recordVisible(_ index: Int, _ stamp: Stamp, _ version: Int, previous before: Stamp) {
         // Clock skew can give an earlier load the higher stamp, so an older version may replace a newer one. That is only acceptable if the
         // two loads started within the maximum skew of each other.
         if version < peers[index].version, loadStartTimes[before]! - loadStartTimes[stamp]! > 400 * Self.millisecond {
@@ -390,10 +390,10 @@ package struct SimulatedEverywhere {
             switch (peers[index].machine.loaded(number, under: version == nil ? nil : stamp, now: instant(index)), version) {
             case (.obsolete, _): return
             case (.shared, let version?): accept(index, stamp, Value(version: version, schema: peers[index].schema))
-            case (.local, let version?): recordVisible(index, stamp, version, after: before)
+            case (.local, let version?): recordVisible(index, stamp, version, previous: before)
             default:
                 guard peers[index].machine.fallBackToIncomplete() else { break }
-                recordVisible(index, peers[index].machine.latestStamp, peers[index].sharedValue.version, after: before)
+                recordVisible(index, peers[index].machine.latestStamp, peers[index].sharedValue.version, previous: before)
             }
             lastLoad = (index, number)
             step(index)

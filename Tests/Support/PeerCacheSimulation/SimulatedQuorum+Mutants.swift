@@ -7,12 +7,12 @@ internal import PeerCacheStore
 extension SimulatedQuorum {
     /// The quorum sizes that the voter machines are configured with.
     var voterQuorumSizes: QuorumSizes {
-        var scheme = scenario.quorumSizes
-        guard scenario.mutant == .sealQuorumIsMajority else { return scheme }
+        var sizes = scenario.quorumSizes
+        guard scenario.mutant == .sealQuorumIsMajority else { return sizes }
         // Only raise the read and write quorums, because lowering them would inject a different bug.
-        let majority = scheme.copies / 2 + 1
-        (scheme.readFrom, scheme.ackedBy) = (max(scheme.readFrom, majority), max(scheme.ackedBy, majority))
-        return scheme
+        let majority = sizes.copies / 2 + 1
+        (sizes.readFrom, sizes.ackedBy) = (max(sizes.readFrom, majority), max(sizes.ackedBy, majority))
+        return sizes
     }
 
     /// Whether a peer takes part in reads and writes of a slot.

@@ -234,10 +234,10 @@ extension SimulatedQuorum {
     }
 
     private mutating func begin(lease: Stamp, _ id: OperationID) {
-        var scheme = scenario.quorumSizes
-        scheme.readFrom = scheme.leaseQuorum
+        var sizes = scenario.quorumSizes
+        sizes.readFrom = sizes.leaseQuorum
         operations[id].attempt += 1
-        operations[id].progress = .leasing(QuorumWrite(scheme, voters: operations[id].voters.count, stamp: nil), lease: lease)
+        operations[id].progress = .leasing(QuorumWrite(sizes, voters: operations[id].voters.count, stamp: nil), lease: lease)
         schedule(.timeOut(id, attempt: operations[id].attempt, isLast: false), at: now + 8_000_000)
     }
 

@@ -80,7 +80,7 @@ extension SimulatedReplicas {
         guard stallEnd(index) == nil, peers[index].version >= 0 else { return }
         peers[index].replication.progress.beginRound(clock: makeStamp(index, above: .zero).clock)
         if peers[index].replication.pendingReplicas == nil, let sent = peers[index].replication.progress.sentInRound {
-            let replicaIndices = sent.compactMap { sent in peers.firstIndex { $0.id == sent.holder } }
+            let replicaIndices = sent.compactMap { sent in peers.firstIndex { $0.id == sent.replica } }
             peers[index].replication.pendingReplicas = replicaIndices
             for replica in replicaIndices { send(index, replica, .requestProgress(isRound: true)) }
             endRound(index)

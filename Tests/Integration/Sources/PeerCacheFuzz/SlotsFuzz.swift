@@ -11,7 +11,7 @@ struct SlotsFuzz {
     private static let start: UInt64 = 1_700_000_000_000
     /// The slots in which the test keys are stored. Messages also name other, empty slots.
     private static let slots = (0..<4).compactMap { Slot(index: $0) }
-    private static let scheme = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)
+    private static let quorumSizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)
     private static let storeBytes = 2 << 20
 
     /// The initial state is built once and copied for each input, because applying a placement takes milliseconds.
@@ -30,11 +30,11 @@ struct SlotsFuzz {
     private var changes = 0
 
     private init() throws {
-        guard let scheme = Self.scheme else { fatalError("fuzz: scheme") }
+        guard let sizes = Self.quorumSizes else { fatalError("fuzz: quorum sizes") }
         var configuration = VoterConfiguration(minimumPeers: 2)
         configuration.voterWaitTime = .zero
         replica = ReplicaMachine(me: Self.peers[0])
-        voter = VoterMachine(configuration, quorumSizes: scheme, me: Self.peers[0])
+        voter = VoterMachine(configuration, quorumSizes: sizes, me: Self.peers[0])
         handle(ReplicaMachine.Input.leaseStatus(.held))
         try changePlacement(0)
     }
@@ -183,11 +183,11 @@ struct SlotsFuzz {
     }
 
     private mutating func requestSeal(_ random: inout FuzzRandom) {
-        guard let scheme = Self.scheme else { return }
+        guard let sizes = Self.quorumSizes else { return }
         let (slots, lists) = (drawSlots(&random), drawLists(&random))
         let seal = Seal(placement: 0, slots: slots, lists: lists, since: random.next() % 4, isQuery: random.next() % 4 == 0)
         let placement = voter.placement.digest
-        let read = mutated(PayloadEncoder.seal(seal, scheme), &random) { try? PayloadDecoder.seal($0, placement: placement) }
+        let read = mutated(PayloadEncoder.seal(seal, sizes), &random) { try? PayloadDecoder.seal($0, placement: placement) }
         guard let read, let answer = voter.answer(read.0) else { return }
         require(answer.voting.intersection(read.0.slots) == answer.voting, "the seal response covers slots that were not requested")
         let bytes = PayloadEncoder.sealAnswer(answer, clearWatermarks: [])
