@@ -1,7 +1,7 @@
 package import NIOCore
 
-/// Pauses a listener for a second when the system lacks the resources to accept a connection. Otherwise NIO, even with its
-/// `AcceptBackoffHandler`, retries immediately and indefinitely, which keeps an event loop busy that the application also uses.
+/// Pauses a listener for a second when the system lacks the resources to accept a connection. Otherwise NIO would retry in a busy loop,
+/// even with its `AcceptBackoffHandler`. That would slow down the application, which shares the event loop.
 package final class AcceptPause: ChannelInboundHandler {
     package typealias InboundIn = any Channel
 

@@ -3,8 +3,8 @@ internal import DequeModule
 /// Limits the number of unacknowledged chunks on a `PeerConnection`, whose lock protects it. Small items queue behind chunks in the socket
 /// buffers, so the window should be just large enough to saturate the link.
 ///
-/// The window adapts as in TCP Vegas (Brakmo, O'Malley and Peterson, 1994). It grows by one when a full window is acknowledged almost as
-/// quickly as the fastest recent chunk, and shrinks by one when a chunk takes 50 % longer.
+/// The window adapts to round-trip times, as in TCP Vegas (Brakmo, O'Malley and Peterson, 1994). It grows by one chunk after a whole window
+/// of round trips that were close to the recent minimum. It shrinks by one chunk when a round trip is 50 % above that minimum.
 package struct ChunkWindow: Sendable {
     /// The maximum window of 6 MiB, which takes 50 ms at one gigabit per second.
     package static let sizeMax = 24
@@ -16,7 +16,7 @@ package struct ChunkWindow: Sendable {
     /// The send times of the unacknowledged chunks, in nanoseconds. Only full-size chunks are timed.
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
     private var lastAcknowledgedAt = Int64.min
-    /// The shortest chunk round trip over the last two windows of `period` chunks (`minRoundTrip`), and in the current one (`periodMinRoundTrip`).
+    /// The shortest round trips. `minRoundTrip` covers the previous and the current period, and `periodMinRoundTrip` only the current one.
     private var minRoundTrip = Int64.max, periodMinRoundTrip = Int64.max
     /// The number of chunks acknowledged in the current period.
     private var count = 0

@@ -11,12 +11,12 @@ final class HandshakeAdmission: Sendable {
     static let connectionsMax = 4096
     /// The maximum number of accepted connections that have not finished the handshake.
     static let pendingMax = 64
-    /// The maximum number of pending handshakes per address. It must allow for members that share an address (NAT, host networking,
-    /// loopback) and reconnect together, because the dialer treats a connection closed here as refused, which is evidence of a crash.
+    /// The maximum number of pending handshakes per address. Several members can share an address (NAT, host networking, loopback) and
+    /// reconnect together. If the limit were too low, they would see their dials refused, and take that as evidence that this peer crashed.
     static let pendingPerHostMax = 32
     static let agreementsPerSecond = 200
-    /// The key agreements per second allowed for one address. More are allowed only while half of the budget for all addresses remains,
-    /// because an attacker can replay a captured hello indefinitely.
+    /// The key agreements per second allowed for one address, because an attacker can replay a captured hello indefinitely. An address may
+    /// exceed this limit as long as at least half of the shared budget, `agreementsPerSecond`, is unused.
     static let agreementsPerHostMax = 50
 
     private struct Pending {
@@ -59,7 +59,6 @@ final class HandshakeAdmission: Sendable {
     /// Records that the remote peer has authenticated.
     func finished(_ id: ConnectionID) { state.withLock { $0.pending.removeAll { $0.id == id } } }
 
-    /// Records that the channel has closed.
     func ended(_ id: ConnectionID) {
         state.withLock { state in
             state.count -= 1

@@ -5,7 +5,8 @@ package import PeerCacheProtocol
 
 /// A connection's buffer of frames for the next flush, protected by its lock. Items are encoded in place, many per frame.
 package struct OutboundFrames {
-    /// Frames that are written together, complete except for their headers. Blocks are bounded so that urgent items can go between them.
+    /// A group of frames that are written to the socket together. Their headers are filled in just before that. A block's size is limited,
+    /// so that urgent items such as gossip can be sent between blocks.
     private struct Block {
         var buffer: ByteBuffer
         var frameStarts: [Int]
@@ -19,7 +20,6 @@ package struct OutboundFrames {
     /// The offset of the frame that is being filled.
     private var frameStart = 0
     private var frameStarts: [Int] = []
-    /// The number of items in the frame that is being filled.
     private var frameItems = 0
     private var capacityHint = 1024
     /// The kind of the last request, for metrics.
@@ -52,7 +52,6 @@ package struct OutboundFrames {
         WireEncoder.response(response, hasLegacyTags: hasLegacyTags) { append($0, $1) }
     }
     package mutating func append(_ gossip: GossipMessage) { WireEncoder.gossip(gossip) { append($0, $1) } }
-    /// Appends an item that is already encoded.
     mutating func append(encoded item: ByteBuffer) {
         item.withUnsafeReadableBytes { bytes in
             append(bytes.count) { target in
@@ -76,8 +75,8 @@ package struct OutboundFrames {
         return all
     }
 
-    /// Removes and returns the oldest frames, up to about ``blockBytes``. The clock reading is written only now, so that it is never older
-    /// than the stamps in the frame.
+    /// Removes and returns the oldest frames, up to about ``blockBytes``. The clock reading `hlc` goes into the frame headers only now, so
+    /// that it is never older than the stamps in the frames.
     mutating func takeBlock(hlc: UInt64) -> ByteBuffer {
         if var block = fullBlocks.popFirst() {
             fullBytes -= block.buffer.readableBytes

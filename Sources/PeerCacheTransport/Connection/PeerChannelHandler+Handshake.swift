@@ -31,7 +31,7 @@ extension PeerChannelHandler {
                 switch handshake.handle(hello: hello) {
                 case .answer(let answer):
                     transport.recordHello(hello)
-                    // Set the phase first. A failed write closes the channel synchronously, and `.ended` must not be overwritten.
+                    // Set the phase before writing. A failed write sets it to `.ended` at once, and a later assignment would undo that.
                     phase = .listening(handshake, hasAnswered: true)
                     write(answer, context)
                 case let step: return refuse(step, context)
@@ -101,7 +101,7 @@ extension PeerChannelHandler {
         case .accepted: break
         case .mustRestart: return fail(.timedOut, sending: .idle, context)
         case .rejected:
-            // For an outbound connection, the `.foreign(.clock)` outcome below reports the skew.
+            // The `.foreign(.clock)` outcome below reaches the membership only for dials, so report an inbound skew separately.
             if GossipMachine.isInbound(id) { transport.membership?.handle(.clockSkew(hello.record.address)) }
             return fail(.foreign(.clock), sending: .clockSkew, context)
         }
@@ -119,7 +119,7 @@ extension PeerChannelHandler {
         connection.readStarted()
     }
 
-    /// Schedules the next sweep. All connections sweep on the same 100 ms boundaries, so that an idle peer wakes only once for them.
+    /// Schedules the next check for timeouts. All connections check at the same 100 ms boundaries, so that an idle peer wakes less often.
     private func scheduleSweep(of connection: PeerConnection, _ eventLoop: any EventLoop) {
         let period: UInt64 = 100_000_000
         let next = NIODeadline.uptimeNanoseconds((eventLoop.now.uptimeNanoseconds / period + 1) * period)

@@ -59,7 +59,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         connectedAt = ClusterClock.monotonicNanoseconds
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
         timeout = context.eventLoop.scheduleTask(deadline: min(deadline, context.eventLoop.now + Self.handshakeTimeout)) {
-            // The kernel accepts connections for a paused process too, so report a timeout rather than a refusal.
+            // Report a timeout, because a refusal would suggest a crash. The peer may only be paused while its kernel accepts connections.
             if handler.value.outcome == nil { handler.value.outcome = .timedOut }
             channel.close(promise: nil)
         }
@@ -97,7 +97,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // A TLS error on an established connection only closes it. It must not mark the peer's address as foreign.
+        // After a TLS error on an established connection, just close it. Recording the error would mark the peer's address as foreign, that
+        // is, as not belonging to this cluster.
         if outcome == nil, !(error is TLSRejection && connection != nil) { outcome = Outcome(error) }
         context.close(promise: nil)
     }
@@ -156,7 +157,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
                     do throws(WireError) { try handle(message, context) } catch { failure = error }
                 }
             } catch { return .failure(error) }
-            // The peer's clock has moved ahead since the handshake, so one host was suspended. Reconnecting compares the clocks again.
+            // The peer's clock has jumped ahead of ours since the handshake, which means that one of the hosts was suspended. Close the
+            // connection, so that the next handshake compares the clocks again.
             if !isClockAccepted, connection != nil, failure == nil { fail(.closedByPeer(.idle), sending: .idle, context) }
             return failure.map { .failure($0) } ?? .success(())
         }
@@ -247,7 +249,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         guard wire.chunkedBytes > 0 else { return connection.complete(wire.id, .success(PeerResponse(wire))) }
         // Do not buffer a value that no caller is waiting for.
         guard connection.isAwaitingResponse(wire.id) else { return }
-        // Also drop partial values whose callers have given up, because the sender already counts that memory as free.
+        // Drop partly received responses whose callers have given up. The sender has already freed their share of its memory budget.
         assembly.dropResponses { !connection.isAwaitingResponse($0) }
         let isAccepted = assembly.begin(
             id: wire.id, header: .response(PeerResponse(wire).withoutContent()), bytes: wire.chunkedBytes,

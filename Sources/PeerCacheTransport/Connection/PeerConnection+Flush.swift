@@ -5,7 +5,8 @@ package import PeerCacheMembership
 
 /// Writes queued items to the socket in priority order, and closes the connection gracefully.
 extension PeerConnection {
-    /// Whether the connection was closed as a duplicate after both sides had sent everything, so that no message was lost.
+    /// Whether this connection was closed as a duplicate, with no message lost. Duplicates arise when two peers dial each other at once.
+    /// Each side sends everything that it has queued before it closes the duplicate.
     package var closedGracefully: Bool {
         state.withLock { $0.closeState.hasSentGoodbye && $0.closeState.hasReceivedGoodbye && !$0.closeState.isFinal }
     }
@@ -24,17 +25,17 @@ extension PeerConnection {
 
     func scheduleFlush() { channel.eventLoop.execute { self.flush() } }
 
-    /// The most requests in flight for a direct write. With more, it is cheaper to batch the writes on the event loop.
+    /// Direct writes are used only while at most this many requests are in flight. With more, batching on the event loop is cheaper.
     private static let directCallsMax = 2
     /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
 
     private func hasFewCalls(_ state: borrowing State) -> Bool { max(state.table.count, state.responsesRead) <= Self.directCallsMax }
 
-    /// Writes from the calling thread if few requests are in flight, to avoid waking the event loop. The lock must be held to keep order.
-    /// - Returns: `true` if nothing is left to flush.
+    /// Writes to the socket from the calling thread if few requests are in flight, which avoids waking the event loop. The caller must hold
+    /// the lock, so that frames stay in order. Returns `true` if nothing is left to flush.
     func sendDirectly(_ state: inout State) -> Bool {
-        // Do not overtake older data. If no flush is scheduled, only chunks that are waiting for the chunk window can still be queued.
+        // Older data must go first. Even if no flush is scheduled, `largeValues` may hold chunks that are waiting for the chunk window.
         guard !state.isFlushScheduled, !state.mayHaveBufferedBytes, hasFewCalls(state), state.largeValues.isEmpty,
             state.frames.byteCount <= Self.directBytesMax, let socket = state.directSocket
         else { return false }
@@ -53,7 +54,8 @@ extension PeerConnection {
     /// No chunk is added while this many bytes of small items are queued, because small items have priority.
     private static let queuedBytesMaxForChunks = 512 * 1024
 
-    /// Writes gossip first, then the queued blocks with one chunk after each, until the channel is unwritable. Must run on the event loop.
+    /// Writes queued data until none is left or the channel is unwritable. Each round writes any gossip, and then one block of frames. It
+    /// also queues at most one chunk of a large value. Must run on the event loop.
     func flush() {
         while true {
             let isWritable = channel.isWritable
@@ -69,7 +71,7 @@ extension PeerConnection {
                 if state.frames.byteCount < Self.queuedBytesMaxForChunks {
                     shouldAdmit = appendChunk(&state) && !state.budget.waiting.isEmpty
                 }
-                // Read the clock under the lock, so that a frame's reading is never older than a stamp in it.
+                // Read the clock under the lock, so that the clock reading in a frame's header is never older than a stamp in that frame.
                 let urgent = takeUrgent(&state)
                 let block = state.frames.isEmpty ? nil : sealer.number(state.frames.takeBlock(hlc: clock.reading()))
                 let hasMore = !state.frames.isEmpty || (!state.largeValues.isEmpty && state.window.isOpen)
@@ -81,8 +83,8 @@ extension PeerConnection {
                 }
                 return (urgent, block, hasMore)
             }
-            // No direct write can overtake these bytes, because `mayHaveBufferedBytes` is set. Use `take()`, because a buffer is encrypted in place
-            // only if it is uniquely referenced.
+            // The lock is released, but `mayHaveBufferedBytes` stops direct writes from overtaking these bytes. `take()` leaves each buffer
+            // uniquely referenced, so that it can be encrypted in place.
             let gossip = urgent.take()?.sealed(), bytes = block.take()?.sealed()
             traffic.add(sent: (gossip?.readableBytes ?? 0) + (bytes?.readableBytes ?? 0))
             if let gossip {
@@ -94,7 +96,6 @@ extension PeerConnection {
         }
     }
 
-    /// Whether the channel has buffered bytes that the socket has not accepted yet.
     private var hasBufferedBytes: Bool { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) != 0 }
 
     /// Removes and returns the data that must be sent first: the rest of a partial direct write, chunk acknowledgements and gossip.
@@ -112,8 +113,8 @@ extension PeerConnection {
     /// Must be called on the event loop.
     func writabilityChanged() { if channel.isWritable { flush() } }
 
-    /// Closes the connection with a goodbye and rejects new requests. With `.duplicate`, both sides first wait up to ten seconds for their
-    /// responses. Otherwise, requests fail immediately and the connection closes within ``ConnectionLimits/goodbyeTimeout``.
+    /// Rejects new requests and closes the connection with a goodbye. For `.duplicate`, both sides first wait up to ten seconds for pending
+    /// responses. For other goodbyes, pending requests fail at once and the connection closes within ``ConnectionLimits/goodbyeTimeout``.
     package func close(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else {
             let waiters: ([PendingCall], Deque<PendingReservation>)? = state.withLock { state in
@@ -139,7 +140,8 @@ extension PeerConnection {
         close(.duplicate)
     }
 
-    /// Sends the goodbye once drained, and closes after both goodbyes or at the deadline. Must be called on the event loop.
+    /// Continues a graceful close. It sends our goodbye once nothing is pending, and closes the channel once both sides have said goodbye
+    /// or the deadline has passed. Must be called on the event loop.
     func advanceClose() {
         let now = ClusterClock.monotonicNanoseconds
         let (sendsGoodbye, shouldClose): (Bool, Bool) = state.withLock { state in

@@ -16,7 +16,7 @@ extension PeerConnection {
         var unsent: ByteBuffer
     }
 
-    /// Identifies a queued value: a local request by a local counter, or a response by the ID of the peer's request.
+    /// Identifies a reservation. A request uses a number from a local counter, and a response uses the ID of the request that it answers.
     enum ReservationID: Hashable, Sendable {
         case call(UInt64)
         case response(UInt64)
@@ -24,7 +24,7 @@ extension PeerConnection {
     struct PendingReservation {
         let id: ReservationID
         let bytes: Int
-        /// Whether this queue is the only thing that keeps the value in memory.
+        /// Whether the value would be freed if it were not waiting here. The total size of such values is limited.
         let isRetainedByQueue: Bool
         /// Returns whether the caller has stopped waiting. `nil` if the caller never abandons the value. Called under the lock.
         var isAbandoned: (@Sendable () -> Bool)?
@@ -36,7 +36,7 @@ extension PeerConnection {
     struct LargeValueBudget {
         var bytes = 0
         var waiting = Deque<PendingReservation>()
-        /// Whether `grantReservations()` is running. That call also admits senders for which memory becomes free in the meantime.
+        /// Whether `grantReservations()` is running. Other calls then return at once, because the running call checks the queue again.
         var isGranting = false
 
         var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
@@ -68,8 +68,9 @@ extension PeerConnection {
 
     /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``releaseReservation(bytes:)``.
     /// - Parameters:
-    ///   - isRetainedByQueue: Whether only this queue keeps the value in memory. Such values have their own limit.
-    ///   - isAbandoned: See ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
+    ///   - isRetainedByQueue: Whether the value would be freed if it were not waiting here. The total size of such values is limited.
+    ///   - isAbandoned: Returns whether the caller has stopped waiting. See
+    ///     ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
     /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
     func reserveForRequest(
         for bytes: Int, isRetainedByQueue: Bool, isAbandoned: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64
@@ -96,7 +97,7 @@ extension PeerConnection {
 
     /// Reserves memory for a large response in FIFO order. Then calls `body`, which must respond and call ``releaseReservation(bytes:)``.
     /// `body` is not called if the request is cancelled, the connection closes, or the queue is full.
-    /// - Parameter isRetainedByQueue: Whether `body` keeps the value in memory. Such responses have their own limit.
+    /// - Parameter isRetainedByQueue: Whether `body` keeps the value in memory while it waits. The total size of such values is limited.
     package func reserve(for bytes: Int, request id: UInt64, isRetainedByQueue: Bool, _ body: @escaping @Sendable () -> Void) {
         enqueueReservation(
             PendingReservation(id: .response(id), bytes: bytes, isRetainedByQueue: isRetainedByQueue, deadlineNanoseconds: .max) {
@@ -120,13 +121,12 @@ extension PeerConnection {
         if let refusal { reservation.completion(refusal) } else { grantReservations() }
     }
 
-    /// Releases a reservation. Either the value has been enqueued, which is accounted for separately, or it will not be sent.
+    /// Releases a reservation. Call this after enqueuing the value too, because `enqueue` adds the value's size to the budget again.
     package func releaseReservation(bytes: Int) {
         state.withLock { $0.budget.bytes -= bytes }
         grantReservations()
     }
 
-    /// Grants reservations in FIFO order while they fit.
     func grantReservations() {
         while true {
             let next: PendingReservation? = state.withLock { state in
@@ -175,8 +175,8 @@ extension PeerConnection {
         state.budget.bytes += value.readableBytes
     }
 
-    /// Encodes the next chunk if the window allows it. Values are sent one at a time, so that each completes and frees its memory as early
-    /// as possible. Requests and responses alternate, so that writes do not wait behind all reads. The lock must be held.
+    /// Encodes the next chunk if the chunk window has room. Values are sent one after another, so that each frees its memory as early as
+    /// possible. But request chunks alternate with response chunks, so that writes do not wait behind all reads. The lock must be held.
     /// - Returns: Whether this was the value's last chunk, in which case its memory has been released.
     func appendChunk(_ state: inout State) -> Bool {
         guard state.window.isOpen, !state.largeValues.isEmpty else { return false }

@@ -5,10 +5,10 @@ package import PeerCacheMembership
 package import PeerCacheProtocol
 internal import Synchronization
 
-/// An authenticated connection to a peer, which both sides use for requests, replication and gossip.
+/// An authenticated connection to a peer, which both sides use for requests, replication and gossip. It is thread-safe.
 ///
-/// It is thread-safe. Items are encoded into the current frame under one lock, and one flush per event-loop tick sends them all. Values
-/// above 256 KiB follow their header in chunks, one per flush and limited by ``ChunkWindow``, so that small items can be interleaved.
+/// Senders encode their messages, called items, into a shared buffer under a lock. The event loop flushes that buffer once per tick. A
+/// large value (above 256 KiB) is sent in chunks, so that small items can go in between. ``ChunkWindow`` limits the chunks in flight.
 package final class PeerConnection: Sendable {
     package typealias CallResult = Result<PeerResponse, PeerCallError>
 
@@ -39,15 +39,15 @@ package final class PeerConnection: Sendable {
         var hasTimedOut = false
         var lastReceivedNanoseconds: Int64
         var lastProbeNanoseconds: Int64 = .min
-        /// Whether the peer has sent nothing for `unresponsiveTimeout`. This is decided on the event loop, after reading, so that a pause
-        /// of this process is not mistaken for an unresponsive peer.
+        /// Whether the peer has sent nothing for `unresponsiveTimeout`. The event loop sets this only after reading pending input.
+        /// Otherwise a pause of this process would make the peer look unresponsive.
         var isUnresponsive = false
         /// How long the liveness probe had been unanswered when last checked. Requests with a shorter ``SilenceLimit`` fail at once.
         var unansweredNanoseconds: Int64 = 0
         /// The number of received gossip messages that have not been handled yet, and its high-water mark.
         var gossipQueued = 0
         var gossipQueuedPeak = 0
-        /// A counter for the IDs of transfers, reservations and probes that are not in the request table.
+        /// Generates IDs for things that are not in the request table: posted large values, memory reservations and liveness probes.
         var lastTransferID: UInt64 = 0
         var closeState = CloseState()
 
@@ -63,17 +63,16 @@ package final class PeerConnection: Sendable {
         var deadline: Int64?
         var hasSentGoodbye = false
         var hasReceivedGoodbye = false
-        /// Whether the connection closes without waiting for responses, as it does for every reason except `duplicate`.
+        /// Whether to close without waiting for pending responses. This is true for every goodbye except `duplicate`.
         var isFinal = false
     }
 
     package let id: ConnectionID
-    /// The ID of the authenticated remote peer.
     package let peer: PeerID
     package let record: MemberRecord
     package let role: PeerRole
     let channel: any Channel
-    /// Encrypts frames, or is `nil` if they are plain. Frames are numbered under the lock, because it determines their send order.
+    /// Encrypts frames, or is `nil` if they are plain. Number frames only under the `state` lock, so that numbers match the send order.
     package let sealer: FrameSealer?
     private let usesTLS: Bool
     package let limits: ConnectionLimits
@@ -110,14 +109,14 @@ package final class PeerConnection: Sendable {
     /// - Parameters:
     ///   - nowNanoseconds: The current monotonic time.
     ///   - deadlineNanoseconds: The monotonic deadline, which is checked every 100 ms.
-    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. The request's `chunkedBytes` must be its size. The call waits for
-    ///     memory to send it, at most until the deadline.
-    ///   - mustSend: Whether to send the request even if the task is cancelled, as replication requires. Cancellation then only ends the
-    ///     wait, except that a large value that is still waiting for memory is not sent.
-    ///   - isAbandoned: Returns whether the caller has stopped waiting. Abandoned large values stay queued up to a total of
-    ///     ``ConnectionLimits/largeBytesMax``. Beyond that, the oldest fail with `overloaded`.
-    ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive, for requests that another peer can
-    ///     serve. Other requests wait ``ConnectionLimits/unresponsiveTimeout`` for an unresponsive peer.
+    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. Set the request's `chunkedBytes` to the value's size. The call may
+    ///     wait until the deadline for enough memory to send the value.
+    ///   - mustSend: Whether to send the request even if the task is cancelled, as replication requires. Cancellation then only stops the
+    ///     wait for the response. However, a large value that is still waiting for memory is not sent.
+    ///   - isAbandoned: Returns whether the caller has stopped waiting. Abandoned large values stay in the queue until they add up to more
+    ///     than ``ConnectionLimits/largeBytesMax``. The oldest then fail with `overloaded`.
+    ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive. Set this if another peer can serve
+    ///     the request. Without it, the request first waits for ``ConnectionLimits/unresponsiveTimeout``.
     ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this many nanoseconds.
     ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
@@ -168,7 +167,6 @@ package final class PeerConnection: Sendable {
         if let refusal { completion(.failure(refusal)) }
     }
 
-    /// Adds a request to the table and encodes it.
     private func register(
         _ call: PendingCall, _ nowNanoseconds: Int64, _ deadlineNanoseconds: Int64, _ large: ByteBuffer?, mustSend: Bool = false,
         failsFastIfUnresponsive: Bool = false, silenceLimit: SilenceLimit? = nil, ignoresRequestLimit: Bool = false,
@@ -191,8 +189,8 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// Sends a message that has no response. A request must be encoded with the given ID. Returns `false` and sends nothing if the queue is
-    /// full, there is no memory for the large value, or the connection is closing.
+    /// Sends a message that has no response. If the message is a request, `encode` must give it the ID that is passed in. Returns `false`
+    /// and sends nothing if the queue is full, there is no memory for the large value, or the connection is closing.
     @discardableResult
     package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
         let (isQueued, needsFlush): (Bool, Bool) = state.withLock { state in
@@ -201,7 +199,7 @@ package final class PeerConnection: Sendable {
             // Chunks need their own ID, even though no response is expected.
             var id: UInt64 = 0
             if let large {
-                // This method cannot wait, so the value skips the queue and may exceed the limit by its own size.
+                // This method cannot wait for a reservation, so it accepts the value if any memory is left, even if the value does not fit.
                 guard state.budget.bytes < limits.largeBytesMax else { return (false, false) }
                 state.lastTransferID &+= 1
                 id = 1 << 63 | state.lastTransferID
@@ -226,10 +224,10 @@ package final class PeerConnection: Sendable {
         return dropped
     }
 
-    /// Sends a response. If the send queue is full, a response with a value is replaced by `overloaded`, but other responses are still
-    /// queued because they report what was done. If the queue reaches twice its limit, the peer is not reading, so the connection is
-    /// closed.
-    /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``reserve(for:request:isRetainedByQueue:_:)``.
+    /// Sends a response. If the send queue is full, a response that carries a value is replaced by `overloaded`. Other responses are still
+    /// queued, because the caller needs to know what was done. If the queue grows to twice its limit, the peer is not reading, so the
+    /// connection is closed.
+    /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Call ``reserve(for:request:isRetainedByQueue:_:)`` first.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
         let (overflows, needsFlush): (Bool, Bool) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
@@ -239,7 +237,7 @@ package final class PeerConnection: Sendable {
             } else {
                 guard state.frames.byteCount < 2 * limits.outboundBytesMax else { return (true, false) }
                 let hasValue = large != nil || response.value.count > 0
-                // A `load` response keeps its status and omits only the old value, because otherwise the lease would be lost.
+                // A `load` response grants the caller a lease, which `overloaded` would lose. So keep the status and drop only the value.
                 var emptyResponse = WireResponse(id: response.id, status: response.status == .load ? .load : .overloaded)
                 emptyResponse.lease = response.lease
                 state.frames.append(hasValue ? emptyResponse : response)
@@ -274,7 +272,6 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// When bytes last arrived from the peer.
     package var lastReceivedNanoseconds: Int64 { state.withLock { $0.lastReceivedNanoseconds } }
 
     /// Must be called on the event loop.
@@ -286,13 +283,12 @@ package final class PeerConnection: Sendable {
     /// Acknowledges a received chunk with the next write. Must be called on the event loop.
     func acknowledgeChunk() { state.withLock { $0.chunksAcknowledged &+= 1 } }
 
-    /// Records that the peer has acknowledged chunks. Must be called on the event loop.
+    /// Must be called on the event loop.
     func chunksAcknowledged(_ count: Int) {
         let now = ClusterClock.monotonicNanoseconds
         state.withLock { $0.window.acknowledged(count, at: now) }
     }
 
-    /// Whether a caller is still waiting for the response to this request.
     func isAwaitingResponse(_ id: UInt64) -> Bool { state.withLock { $0.table.isWaiting(id) } }
 
     func complete(_ id: UInt64, _ result: CallResult) {
@@ -318,7 +314,6 @@ package final class PeerConnection: Sendable {
 
     func gossipHandled() { state.withLock { $0.gossipQueued -= 1 } }
 
-    /// Whether the channel is currently unwritable.
     package var isStalled: Bool { state.withLock { $0.stalledSince != nil } }
 
     /// Cancels a request whose task was cancelled. If the request is not registered yet, `call` cancels it after registering it.

@@ -28,7 +28,7 @@ package struct PeerResponse: Sendable {
     package var invalidationNumber: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
     package var replicatedThrough: UInt64 = 0
-    /// See ``WireResponse``.
+    /// Why the key was not cached when the request arrived. See ``WireResponse``.
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.
     package var sourceVersion: UInt64 = 0

@@ -1,7 +1,7 @@
 /// Tracks the deadline and the waiter of each request in flight on a `PeerConnection`, whose lock protects it.
 ///
-/// An ID combines a table index with a generation, so a late response to an earlier request at that index is recognised and dropped. Each
-/// connection has its own table, so a response cannot be matched to a request on another connection.
+/// A request ID consists of a table index and a generation, which changes each time the index is reused. A late response therefore cannot
+/// be mistaken for the response to a newer request. Each connection has its own table, so responses cannot cross connections either.
 package struct RequestTable<Waiter> {
     private enum State {
         case free(next: Int)
@@ -18,7 +18,6 @@ package struct RequestTable<Waiter> {
     private var entries: [Entry] = []
     private var firstFree = -1
     private let countMax: Int
-    /// The number of requests in flight.
     package private(set) var count = 0
 
     package init(countMax: Int) { self.countMax = countMax }
@@ -48,7 +47,6 @@ package struct RequestTable<Waiter> {
         return Self.id(index, entries[index].generation)
     }
 
-    /// Whether a request with this ID is in flight. O(1).
     package func isWaiting(_ id: UInt64) -> Bool { index(of: id) != nil }
 
     /// Removes and returns the request's waiter, or returns `nil` if the ID is stale, unknown or already completed.
@@ -101,7 +99,6 @@ package struct RequestTable<Waiter> {
         count -= 1
     }
 
-    /// Returns the index of a request that is in flight.
     private func index(of id: UInt64) -> Int? {
         let index = Int(id & 0xFFFF_FFFF) - 1
         guard entries.indices.contains(index), entries[index].generation == UInt32(id >> 32) else { return nil }

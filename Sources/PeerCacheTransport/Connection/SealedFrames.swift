@@ -72,7 +72,7 @@ package struct NumberedFrames: Sendable {
         frames.writeRepeatingByte(0, count: count * AESGCM.tagBytes)
         frames.withUnsafeMutableReadableBytes { bytes in
             guard let start = bytes.baseAddress else { return }
-            // Work backwards, because each frame moves up to make room for the authentication tags before it. Usually `count` is 1.
+            // Each frame moves towards the end to make room for the earlier frames' tags, so start with the last. Usually `count` is 1.
             for index in (0..<count).reversed() {
                 let frame = start + UnsafeRawPointer(start).offset(ofFrame: index), length = end - (frame - start)
                 let target = frame + index * AESGCM.tagBytes
@@ -86,7 +86,6 @@ package struct NumberedFrames: Sendable {
 }
 
 extension UnsafeRawPointer {
-    /// Returns the offset of a frame in a sequence of length-prefixed frames.
     fileprivate func offset(ofFrame index: Int) -> Int {
         (0..<index).reduce(0) { offset, _ in
             offset + 4 + Int(UInt32(bigEndian: loadUnaligned(fromByteOffset: offset, as: UInt32.self)))

@@ -18,10 +18,10 @@ package struct SilenceLimit: Sendable {
 
     package init(_ duration: Int64, from start: Int64) { (self.duration, self.start) = (duration, start) }
 
-    /// - Parameter lastReceived: When the peer last sent anything.
     package func needsProbe(lastReceived: Int64, now: Int64) -> Bool { now - max(start, lastReceived) >= duration / 4 }
 
-    /// Whether the limit has expired. The peer always gets half of `duration` to answer the probe, so a local pause cannot cause a timeout.
+    /// Whether the peer has been silent for too long. The probe must also have been unanswered for half of `duration`. Otherwise a pause of
+    /// this process could use up the limit before the peer had a chance to answer.
     package func isExceeded(by silence: Silence, now: Int64) -> Bool {
         now - max(start, silence.lastReceived) >= duration && now - silence.probedAt >= duration / 2
     }

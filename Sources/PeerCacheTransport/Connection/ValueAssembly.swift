@@ -64,7 +64,6 @@ package struct ValueAssembly {
         }
     }
 
-    /// Drops the partial responses whose IDs match the condition.
     package mutating func dropResponses(where condition: (UInt64) -> Bool) { remove { $0.isResponse && condition($0.id) } }
 
     package mutating func expire(nowNanoseconds: Int64) {
