@@ -43,14 +43,14 @@ package struct ClusterSecret: Sendable, Redacted {
         SecretBytes([]).authenticate(key).expand(keyInfo(label, name), byteCount: byteCount)
     }
 
-    /// Returns the first 8 bytes of the derived key, as a public identifier for the secret or for the secret and a cluster.
+    /// Derives an 8-byte identifier that is safe to send in public. It identifies the secret, or the secret and a cluster name together.
     func tag(_ label: String, _ name: String = "") -> UInt64 {
         derive(label, name, byteCount: 8).withUnsafeBytes { $0.reduce(0) { $0 << 8 | UInt64($1) } }
     }
 }
 
-/// A peer's secrets. It dials with `current` and accepts any of them, selected by key ID. Several are needed only for rotation, in which
-/// all peers first accept the new secret, then make it current, and finally drop the old one.
+/// A peer's secrets. The peer dials with `current` and accepts connections that use any of its secrets. Several secrets are needed only for
+/// a rotation: first all peers accept the new secret, then they make it current, and finally they drop the old secret.
 package struct KeyRing: Sendable, Redacted {
     package static let acceptingMax = 3
     package let current: ClusterSecret
@@ -85,8 +85,8 @@ extension Redacted {
     package var customMirror: Mirror { Mirror(self, children: [:]) }
 }
 
-/// Builds the HKDF info: "peercache/1", the label and the name, each prefixed with its 4-byte big-endian length, and then `suffix`. The
-/// lengths distinguish ("a", "bc") from ("ab", "c").
+/// Builds the HKDF info from "peercache/1", the label, the name and `suffix`. The label and the name are each prefixed with their 4-byte
+/// big-endian length, so that ("a", "bc") and ("ab", "c") give different keys.
 func keyInfo(_ label: String, _ name: String, suffix: some Sequence<UInt8> = EmptyCollection()) -> [UInt8] {
     var info = Array("peercache/1".utf8)
     for part in [label, name] {

@@ -1,6 +1,7 @@
 package import PeerCacheCore
 
-/// The dialer's side of the handshake. Send ``hello``, read one answer, and send the resulting finish. Frames may follow immediately.
+/// The dialer's side of the three-message handshake. The dialer sends ``hello``, reads the listener's answer, and sends a finish message.
+/// It may send frames immediately after that.
 package struct DialerHandshake: Sendable {
     /// The 128 bytes to send first.
     package var hello: [UInt8] { message.bytes }

@@ -7,14 +7,13 @@ final class FrameEpoch: Sendable, Redacted {
     static let frameCount: UInt64 = 1 << 16
 
     let firstNumber: UInt64
-    /// The cipher is reused, because key setup takes several times as long as encrypting a small frame. It needs a lock because frames are
-    /// encrypted after numbering, by whichever thread sends them.
+    /// The cipher is reused, because key setup takes several times as long as encrypting a small frame. It needs its own lock, because
+    /// several threads may encrypt frames at once, outside the connection's lock.
     private let cipher: Lock<AESGCM>
     private let secret: SecretBytes
     private let cluster: String
     private let encrypts: Bool
 
-    /// - Parameter encrypts: `true` to encrypt frames, or `false` to decrypt them.
     init(secret: SecretBytes, cluster: String, encrypts: Bool, firstNumber: UInt64 = 0) {
         self.secret = secret
         self.cluster = cluster

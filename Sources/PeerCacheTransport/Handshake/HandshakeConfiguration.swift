@@ -75,7 +75,6 @@ package struct HandshakeEntropy: Sendable, Redacted {
     /// Generates the entropy for a handshake, including an X25519 key if `withKey` is set. It is called only when the result is needed.
     package typealias Source = @Sendable (_ withKey: Bool) -> HandshakeEntropy
 
-    /// The source that uses the operating system's random number generator.
     package static let system: Source = { withKey in
         var generator = SystemRandomNumberGenerator()
         return HandshakeEntropy(using: &generator, withKey: withKey)
@@ -101,10 +100,10 @@ package struct HandshakeEntropy: Sendable, Redacted {
 
 /// The result of a successful handshake, from which the channel handler sets up the connection.
 package struct HandshakeResult: Sendable {
-    /// The remote ID, authenticated unless the handshake was insecure. It is our own ID if we reached this process or a clone of it.
+    /// The remote peer's ID, which is authenticated unless the handshake was insecure. It equals our own ID if this process dialled itself
+    /// or a process on a cloned machine.
     package let peer: PeerID
     package let role: PeerRole
-    /// The highest version that both sides support.
     package let version: UInt16
     /// `nil` after an insecure handshake, so that publicly computable values cannot be mistaken for keys.
     package let frameKeys: FrameKeys?
@@ -119,7 +118,8 @@ package struct FrameKeys: Sendable, Redacted {
 }
 
 extension HandshakeResult {
-    /// Returns the connection's sealer and opener, or `nil` without a secret. Call this only once, or frame numbers would be reused.
+    /// Returns the objects that encrypt outbound frames and decrypt inbound frames, or `nil` if there is no secret. Call this only once,
+    /// because a second sealer would reuse frame numbers, which are the nonces.
     package func frameCipher(isDialer: Bool) -> (sealer: FrameSealer, opener: FrameOpener)? {
         guard let frameKeys else { return nil }
         let outbound = isDialer ? frameKeys.dialerToListener : frameKeys.listenerToDialer

@@ -38,15 +38,16 @@ package enum HandshakeRefusal: UInt8, Sendable, Hashable {
     case certificate = 7
 }
 
-/// The first handshake message, which the dialer sends. It has 128 bytes and big-endian integers. The fields and their sizes are:
+/// The first handshake message, which the dialer sends. It has 128 bytes, and its integers are big-endian. The fields are, in order:
 ///
-/// magic 8, lowest version 2, highest version 2, role 1, offered ciphers 1, zero 2, key ID 8, cluster tag 8, nonce 32, X25519 key 32, ID
-/// 16, expected ID 16 (zero for any). The zero bytes are reserved for later versions. They are authenticated but otherwise ignored.
+/// - Magic (8 bytes), lowest version (2), highest version (2), role (1) and offered ciphers (1).
+/// - Two zero bytes, which are reserved for later versions. They are authenticated but otherwise ignored.
+/// - Key ID (8), cluster tag (8), nonce (32) and X25519 public key (32).
+/// - The dialer's ID (16), and the ID that it expects the listener to have (16, or zero for any).
 struct HelloMessage: Sendable {
     static let magic: [UInt8] = Array("PCACHE/1".utf8)
     let bytes: [UInt8]
 
-    /// Returns `nil` unless there are exactly 128 bytes that start with the magic.
     init?(_ bytes: [UInt8]) {
         guard bytes.count == HandshakeSize.hello, bytes[..<8] == Self.magic[...] else { return nil }
         self.bytes = bytes
@@ -86,10 +87,11 @@ struct HelloMessage: Sendable {
     var id: PeerID { bytes.peerID(at: 96) }
 }
 
-/// The second handshake message, which the listener sends. It has 128 bytes and big-endian integers. The fields and their sizes are:
+/// The second handshake message, which the listener sends. It has 128 bytes, and its integers are big-endian.
 ///
-/// status 1, version 2, cipher 1, zero 4, key ID 8, nonce 32, X25519 key 32, ID 16, MAC 32 (zero without a secret). The status is 1 if the
-/// hello was accepted. Otherwise, it is a ``HandshakeRefusal`` followed by 127 zeros.
+/// The first byte is the status. If the hello was rejected, the status is a ``HandshakeRefusal`` and all other bytes are zero. Otherwise
+/// the status is 1, and these fields follow: version (2 bytes), cipher (1), zeros (4), key ID (8), nonce (32), X25519 public key (32), the
+/// listener's ID (16) and MAC (32). The MAC is zero if there is no secret.
 struct AnswerMessage: Sendable {
     static let accepted: UInt8 = 1
     static let bytesBeforeMAC = 96

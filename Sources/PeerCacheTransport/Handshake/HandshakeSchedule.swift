@@ -30,10 +30,8 @@ struct HandshakeSchedule: Sendable, Redacted {
         key("dialer").authenticate(SecretBytes(transcript), SecretBytes(listenerMAC))
     }
 
-    /// Returns the listener's 32-byte MAC.
     func listenerMAC() -> [UInt8] { expectedListenerMAC().withUnsafeBytes { Array($0) } }
 
-    /// Returns the dialer's 32-byte MAC.
     func dialerMAC(after listenerMAC: ArraySlice<UInt8>) -> [UInt8] { expectedDialerMAC(after: listenerMAC).withUnsafeBytes { Array($0) } }
 
     /// Verifies the listener's MAC in constant time.

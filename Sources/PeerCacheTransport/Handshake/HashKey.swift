@@ -1,6 +1,6 @@
 package import PeerCacheCore
 
-/// The root from which every cache's hash secret is derived. Together with the member list, it determines which peers hold a key.
+/// The key from which each cache derives the secret for hashing its keys. Those hashes and the member list decide which peers store a key.
 ///
 /// It is derived from the cluster name and the cluster's first secret. It stays the same when the secret is rotated, so that no keys move.
 package struct HashKey: Sendable, Redacted {
@@ -36,7 +36,8 @@ package struct HashKey: Sendable, Redacted {
         fingerprint = secret.tag("fingerprint")
     }
 
-    /// Derives the 192-byte secret with which a cache hashes its keys. It is equal on peers with equal fingerprints. O(1), six HMACs.
+    /// Derives the 192-byte secret with which a cache hashes its keys. Peers with the same ``fingerprint`` derive the same secret. It costs
+    /// six HMACs.
     package func hashSecret(cache: String) -> HashSecret {
         let bytes = secret.derive("cache", cache, byteCount: HashSecret.byteCount).withUnsafeBytes { Array($0) }
         // The length is a constant, so external input cannot cause this trap.

@@ -10,7 +10,8 @@ package enum ListenerStep: Sendable, Hashable {
     case close(HandshakeError)
 }
 
-/// The listener's side of the handshake. Read one hello, answer it, and read one finish. Parse nothing else until the finish is verified.
+/// The listener's side of the three-message handshake. The listener reads the dialer's hello, sends an answer, and reads the dialer's
+/// finish message. The caller must not parse any other input until the finish message has been verified.
 package struct ListenerHandshake: Sendable {
     private let configuration: HandshakeConfiguration
     private let entropy: HandshakeEntropy.Source
@@ -32,8 +33,8 @@ package struct ListenerHandshake: Sendable {
     /// Whether answering requires a key agreement, which the caller must rate-limit.
     package var needsKeyAgreement: Bool { !configuration.isInsecure }
 
-    /// Runs the checks that need no X25519 work, and returns the rejection or `nil` if they pass. Call this before the key agreement rate
-    /// limiter, so that clients without a valid key ID cannot use up the rate limit.
+    /// Runs the cheap checks, which need no X25519 work. Returns the rejection, or `nil` if the hello passes. Call this before the rate
+    /// limiter for key agreements, so that clients without a valid key ID cannot use up the limit.
     /// - Complexity: A few comparisons. It allocates only for a rejection.
     package func refusal(of bytes: [UInt8]) -> ListenerStep? {
         guard case .failure(let error) = validate(bytes) else { return nil }
@@ -77,7 +78,7 @@ package struct ListenerHandshake: Sendable {
 
     private func validate(_ bytes: [UInt8]) -> Result<ValidatedHello, HandshakeError> {
         guard let hello = HelloMessage(bytes) else { return .failure(.malformed) }
-        // Check this first, so that a client without the secret learns nothing else. Key IDs are public, so timing does not matter.
+        // Check the key ID first, so that a client without the secret learns nothing else. Key IDs are public, so timing does not matter.
         guard let candidate = configuration.candidates.first(where: { $0.keyID == hello.keyID }) else { return .failure(.refused(.secret)) }
         guard candidate.clusterTag == hello.clusterTag else { return .failure(.refused(.cluster)) }
         let low = max(hello.versionLow, configuration.versions.lowerBound)

@@ -58,7 +58,8 @@ package final class MutualTLS: Sendable {
     /// Reloads the files periodically until cancelled. Reading them for each new connection could block an event loop.
     package func reloadPeriodically() async { while (try? await ClusterClock.sleep(for: reloadInterval)) != nil { reload() } }
 
-    /// Reloads changed files without affecting open connections. Invalid files may be partly written, so the next reload retries them.
+    /// Reloads the files if they have changed. Open connections are not affected. A file can be invalid because it is only partly written,
+    /// so the next reload tries again.
     private func reload() {
         do throws(SecurityConfigurationError) {
             let contents = try PEMContents(files)
@@ -78,9 +79,9 @@ package final class MutualTLS: Sendable {
         }
     }
 
-    /// Adds handlers that encrypt the channel and pass on only data from a peer with an accepted certificate. Add the frame handler after
-    /// them. Must be called on the event loop.
-    /// - Parameter allowsKeyAgreement: Returns whether the rate limit allows the listener a key agreement with a client at this IP address.
+    /// Adds handlers that encrypt the channel and drop all inbound data until the remote certificate is accepted. Add the frame handler
+    /// after them. Must be called on the event loop.
+    /// - Parameter allowsKeyAgreement: The listener's rate limiter. Returns whether a client at this IP address may start a handshake now.
     func secure(_ channel: any Channel, isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool = { _ in true }) throws {
         let context = state.withLock { $0.context }
         let pipeline = channel.pipeline.syncOperations
@@ -118,8 +119,9 @@ private struct PEMContents: Equatable {
         return bytes
     }
 
-    /// Marks a CA certificate as a trust anchor for servers and clients. Without the mark, a chain must end in a self-signed certificate,
-    /// but the file may contain only the intermediate CA that signs peer certificates, as cert-manager's `ca.crt` does.
+    /// Marks a CA certificate as a trust anchor for servers and clients. Without the mark, TLS accepts only chains that end in a
+    /// self-signed certificate. But the roots file may contain just the intermediate CA that signs the peers' certificates, as
+    /// cert-manager's `ca.crt` does.
     private static func anchor(_ certificate: NIOSSLCertificate) throws -> NIOSSLCertificate {
         let bytes = try certificate.toDERBytes()
         // Do not mark a leaf certificate as a trust anchor, because its holder could then sign certificates for others.

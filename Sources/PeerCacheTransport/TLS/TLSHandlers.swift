@@ -18,7 +18,7 @@ enum Preface {
 internal import NIOSSL
 internal import NIOTLS
 
-/// Precedes the TLS handler. It checks from the first inbound byte that the remote end uses TLS, and rate-limits handshakes.
+/// Runs before the TLS handler. It uses the first inbound byte to check that the remote end speaks TLS, and it rate-limits handshakes.
 final class TLSPreface: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
