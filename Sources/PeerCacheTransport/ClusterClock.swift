@@ -13,7 +13,7 @@ internal import Darwin
 package struct TestClock: Sendable {
     /// Returns the nanoseconds by which the test has advanced the clock. The value must not decrease.
     package var advancedNanoseconds: @Sendable () -> Int64
-    /// Whether only the test advances the clock. Use this only for a single peer, because peers use the time to tell which started first.
+    /// Whether the clock moves only when the test advances it. Use this only with one peer, because peers compare their start times.
     package var isFrozen: Bool
 
     package init(isFrozen: Bool, advancedNanoseconds: @escaping @Sendable () -> Int64) {
@@ -28,7 +28,6 @@ package final class ClusterClock: Sendable {
     private let offset: Atomic<Int64>
     private let wall: @Sendable () -> UInt64
     private let suspended = Atomic<Int64>(suspendedNow)
-    /// The test clock, or `nil` to use the system's clock.
     private let testClock: TestClock?
 
     /// - Parameters:
@@ -76,8 +75,8 @@ package final class ClusterClock: Sendable {
     /// Returns a clock value that is greater than `clock` and than every value this peer has issued before.
     package func nextReading(above clock: UInt64) -> UInt64 { time.withLock { $0.nextReading(above: clock, at: adjustedNanoseconds) } }
 
-    /// Like ``nextReading(above:)``, but returns `nil` if the value is later than `limitMilliseconds`. The value itself is checked, so it stays
-    /// within the limit even if the thread is paused afterwards.
+    /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limitMilliseconds`. Checking the reading itself,
+    /// rather than the current time, means that a thread pause cannot produce a reading beyond the limit.
     package func nextReading(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
         let reading = nextReading(above: clock)
         return reading >> 16 > limitMilliseconds ? nil : reading
@@ -114,8 +113,8 @@ package final class ClusterClock: Sendable {
     /// The total nanoseconds for which the host has been suspended, as last observed by ``detectSuspension()``.
     package var suspendedNanoseconds: Int64 { suspended.load(ordering: .relaxed) }
 
-    /// Advances the clock by any time that the host was suspended, during which Linux stops the monotonic clock. Called ten times a second.
-    /// - Returns: Whether the host was suspended since the last call.
+    /// Advances the clock by the time that the host has spent suspended, because Linux stops the monotonic clock during a suspension.
+    /// Called ten times a second. Returns whether the host was suspended since the last call.
     package func detectSuspension() -> Bool {
         if testClock?.isFrozen == true { return false }
         let now = Self.suspendedNow, before = suspended.load(ordering: .relaxed)
@@ -152,7 +151,7 @@ package final class ClusterClock: Sendable {
 
     package static var monotonicMilliseconds: UInt64 { UInt64(max(0, monotonicNanoseconds / 1_000_000)) }
 
-    /// Like ``monotonicMilliseconds``, but takes only nanoseconds. It usually lags by a kernel tick (1 to 10 ms), but can lag by more.
+    /// A much cheaper version of ``monotonicMilliseconds``. It usually lags by one kernel tick (1 to 10 ms), but can lag by more.
     package static var coarseMilliseconds: UInt64 {
         #if os(Linux)
         UInt64(max(0, read(CLOCK_MONOTONIC_COARSE) / 1_000_000))

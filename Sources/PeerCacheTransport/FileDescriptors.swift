@@ -33,12 +33,10 @@ package enum FileDescriptors {
         return max(0, count - otherEntries)
     }
 
-    /// Whether the number of a new descriptor shows that the process is near its limit.
-    ///
-    /// The system assigns the lowest free number, so a high number is conclusive. A low number is not, because it may have been reused.
+    /// Whether the number of a new descriptor shows that the process is near its limit. The system assigns the lowest free number, so a
+    /// high number proves that many descriptors are open. A low number proves nothing, because it may just have been freed.
     static func isNearLimit(newDescriptor: CInt) -> Bool { limit.map { isNear(Int(newDescriptor), $0) } ?? false }
 
-    /// Whether the process is near its limit now.
     static var isNearLimit: Bool {
         guard let limit, limit <= CInt.max else { return false }
         // Counting is expensive in a process with many sockets, so first sample whether any high numbers are in use.

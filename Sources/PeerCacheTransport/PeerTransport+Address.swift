@@ -17,11 +17,10 @@ extension PeerTransport {
         var hasWarnedOfIPv6 = false
     }
 
-    /// These addresses are reserved for documentation, so the route to them is the default route.
+    /// These addresses are reserved for documentation and have no route of their own, so looking them up finds the default route.
     private static let defaultRouteProbes = ["192.0.2.1", "2001:db8::1"].map { PeerAddress(host: $0, port: 9) }
     private static let probesPerFamily = 3
 
-    /// Returns the address to advertise when the peer starts.
     func advertisedAddress(listeningAt local: SocketAddress?) async -> PeerAddress {
         let port = configuration.advertisedPort ?? UInt16(clamping: local?.port ?? 0)
         if let host = configuration.advertisedHost { return PeerAddress(host: host, port: port) }
@@ -66,13 +65,13 @@ extension PeerTransport {
         membership.handle(.command(.advertise(address)))
     }
 
-    /// Picks a host to advertise. Link-local IPv4 addresses come last, because IPv6-only pods can have such an address just for egress.
+    /// Picks a host to advertise. Link-local IPv4 addresses come last, because an IPv6-only pod may have one only for outbound traffic.
     private static func preferredHost(among hosts: [String]) -> String? {
         let reachable = hosts.filter(\.isReachableFromOtherHosts)
         return reachable.first { !$0.isLinkLocalIPv4 } ?? reachable.first
     }
 
-    /// Returns the local addresses of the routes to some of the destinations, in their order.
+    /// Returns the local IP address that the system would use to reach each destination. Only the first few per IP version are checked.
     private func localHosts(towards destinations: [PeerAddress], for listener: WildcardListener) async -> [String] {
         var hosts: [String] = []
         var ipv4Probes = Self.probesPerFamily, ipv6Probes = listener.acceptsIPv6 ? Self.probesPerFamily : 0
@@ -84,7 +83,8 @@ extension PeerTransport {
         return hosts
     }
 
-    /// Guesses this host's address from the default routes, then the interfaces. Skips link-local IPv4, which may be egress-only in a pod.
+    /// Guesses this host's address from the default routes, or else from the network interfaces. Link-local IPv4 addresses are skipped,
+    /// because a pod may have one only for outbound traffic.
     private func guessHost(for listener: WildcardListener) async -> String {
         let interfaces = ((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress }
         let hosts = await localHosts(towards: Self.defaultRouteProbes, for: listener) + interfaces
@@ -93,7 +93,6 @@ extension PeerTransport {
     }
 }
 
-/// Properties of an IP address in the system's notation.
 extension String {
     fileprivate var isIPv6: Bool { contains(":") }
     fileprivate var isLinkLocalIPv4: Bool { hasPrefix("169.254.") }

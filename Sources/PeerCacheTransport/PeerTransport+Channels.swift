@@ -14,12 +14,10 @@ internal import Darwin
 #endif
 
 extension BindError {
-    /// Whether another socket is bound to the port.
     fileprivate var isInUse: Bool { (underlying as? IOError)?.errnoCode == EADDRINUSE }
 }
 
 extension PeerTransport {
-    /// Binds to the first free port in the configured range.
     func bind() async throws -> any Channel {
         let first = configuration.bind.port, last = first.addingReportingOverflow(configuration.fallbackPortCount).partialValue
         for port in stride(from: first, to: last, by: 1) {
@@ -90,7 +88,7 @@ extension PeerTransport {
         if isCutOff(from: address) { return report(id, .refused) }
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
         state.withLock { $0.hellos[id] = SentHello(bytes: handshake.hello) }
-        // `limit` may be too short for the two extra round trips of a handshake over a slow link, so allow at least a second overall.
+        // `limit` applies to the TCP connect. The handshake needs two more round trips, so allow at least a second for slow links.
         let deadline = configuration.group.any().now + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
         connect(to: address, within: limit) { channel in
             channel.eventLoop.makeCompletedFuture {
@@ -118,7 +116,7 @@ extension PeerTransport {
             .channelOption(.maxMessagesPerRead, value: 4)
             .connectTimeout(.nanoseconds(limit.nanosecondsSaturating))
             .channelInitializer(initializer)
-        // NIO resolves any host string, even an IP address, which could queue behind slow lookups.
+        // Pass an IP address directly. NIO sends every host string to the resolver, where it could queue behind slow lookups.
         let ip = try? SocketAddress(ipAddress: address.host, port: Int(address.port))
         return ip.map(bootstrap.connect(to:)) ?? bootstrap.connect(host: address.host, port: Int(address.port))
     }
@@ -170,10 +168,9 @@ extension PeerTransport {
 /// The methods that channel handlers call on their event loops.
 extension PeerTransport {
     var limits: ConnectionLimits { configuration.limits }
-    /// Whether the channel pipelines encrypt their traffic with TLS.
     var usesTLS: Bool { configuration.tls != nil }
 
-    /// The hello frame to send. It uses this peer's latest record, because refutations change the incarnation.
+    /// The hello frame to send. It has this peer's latest record, because the record's incarnation rises when a suspicion is refuted.
     var localHello: WireHello {
         let (membership, hello) = state.withLock { ($0.membership, $0.hello) }
         var current = hello ?? WireHello(record: configuration.record, settings: configuration.settings)
@@ -195,7 +192,8 @@ extension PeerTransport {
         }
     }
 
-    /// Whether this process's listener received the dial's hello. A clone has the same ID, but its hellos have different nonces.
+    /// Whether the dial reached this process itself. Comparing IDs is not enough, because a process on a cloned machine has the same ID. So
+    /// this also checks that our own listener received the dial's hello, which contains a unique nonce.
     func isSelfDial(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
         peer == configuration.handshake.me && state.withLock { $0.hellos[dial]?.wasReceivedLocally ?? false }
     }
@@ -242,7 +240,8 @@ extension PeerTransport {
         return result
     }
 
-    /// The number of recently active peers, including this one, for weighting clocks. 0 on an observer, so that no peer adopts its time.
+    /// The number of recently active peers, including this one. It helps decide whose time wins when two clocks disagree. An observer
+    /// reports 0, so that no peer adopts its time.
     private var recentlyActivePeerCount: Int {
         if isObserver { return 0 }
         let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds

@@ -29,7 +29,7 @@ extension PeerTransport {
     func makeDirectSocket(for channel: any Channel) -> DirectSocket? {
         // Direct writes would bypass TLS.
         guard !usesTLS else { return nil }
-        // The number of the new descriptor is not a sufficient check, because a process near its limit can have low numbers free.
+        // `DirectSocket` checks only its own descriptor's number, which can be low even when the process is near its limit.
         guard !state.withLock({ $0.isNearDescriptorLimit }) else { return nil }
         return DirectSocket(channel)
     }
@@ -43,7 +43,7 @@ extension PeerTransport {
             metadata: [LogKey.limit.rawValue: "\(FileDescriptors.limit ?? 0)"])
     }
 
-    /// Limits a warning to once a minute. Returns whether it is due, and if so records the time.
+    /// Returns `true` at most once a minute, to rate-limit a warning. `lastWarnedAt` stores when that warning was last allowed.
     func shouldWarn(lastWarnedAt: WritableKeyPath<State, Int64?>) -> Bool {
         let now = ClusterClock.monotonicNanoseconds
         return state.withLock { state in

@@ -44,7 +44,8 @@ extension PeerTransport {
         }
     }
 
-    /// Runs discovery with a timeout. It does not wait after cancelling, because the application's discovery may ignore cancellation.
+    /// Runs discovery with a timeout. On a timeout, it cancels the application's discovery code but does not wait for it to finish, because
+    /// that code may ignore cancellation.
     private func discover(using discovery: @escaping DiscoverySource) async throws -> [PeerAddress] {
         let limit = configuration.discoveryTimeout
         let (results, continuation) = AsyncStream<Result<[PeerAddress], any Error>>.makeStream(bufferingPolicy: .bufferingOldest(1))

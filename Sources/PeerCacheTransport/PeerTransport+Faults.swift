@@ -22,7 +22,7 @@ extension PeerTransport {
 
     func isCutOff(from address: PeerAddress) -> Bool { state.withLock { $0.cutOff.contains(address) } }
 
-    /// Closes a connection that crosses a simulated partition, as happens if the dial was in flight when the partition started.
+    /// Closes the connection if it crosses a simulated partition. A dial that began before the partition can create such a connection.
     func endIfCutOff(_ connection: PeerConnection) {
         if isCutOff(from: connection.record.address) { connection.channel.close(promise: nil) }
     }

@@ -35,7 +35,7 @@ package final class PeerTransport: Sendable {
     let onOutcome: OutcomeHandler
     let discoveryRequests: AsyncStream<Void>
     private let discoveryRequestsContinuation: AsyncStream<Void>.Continuation
-    /// Yields when this peer must adopt the cluster's time, which is behind its own. The peer must then stop, call
+    /// Yields when this peer's clock is ahead of the cluster's and must be set back. The peer must then stop, call
     /// ``ClusterClock/adoptClusterTime()``, and restart with no data and a new ID.
     package let clockResets: AsyncStream<Void>
     let clockResetsContinuation: AsyncStream<Void>.Continuation
@@ -59,7 +59,6 @@ package final class PeerTransport: Sendable {
         var shortageWarningAt: Int64?
         /// When the last warning about the file descriptor limit was logged, in monotonic nanoseconds.
         var descriptorWarningAt: Int64?
-        /// Whether the process was near its file descriptor limit at the last check.
         var isNearDescriptorLimit = false
         /// Set while the advertised address is provisional.
         var provisionalListener: WildcardListener?
@@ -67,10 +66,9 @@ package final class PeerTransport: Sendable {
         var cutOff: Set<PeerAddress> = []
         var isStopped = false
     }
-    /// The hello of an outbound dial, which is kept to detect dials that reach this process itself.
+    /// The first handshake message of an outbound dial. If our own listener receives the same bytes, this process has dialled itself.
     struct SentHello {
         var bytes: [UInt8]
-        /// Whether this process's own listener has received the hello.
         var wasReceivedLocally = false
     }
     let state = Lock(State())

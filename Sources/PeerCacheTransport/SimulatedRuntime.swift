@@ -48,7 +48,6 @@ package enum CurrentRuntime {
         #endif
     }
 
-    /// Makes `runtime` the calling thread's runtime while `body` runs.
     package static func withSimulated(_ runtime: any SimulatedRuntime, _ body: () -> Void) {
         withUnsafePointer(to: runtime) { pointer in
             pthread_setspecific(key, pointer)

@@ -30,8 +30,8 @@ package enum SmallFile {
         return bytes
     }
 
-    /// Reads a text file as UTF-8. A file with a UTF-16 byte-order mark, as Windows PowerShell writes it, is converted and loses the
-    /// mark. Any other file is returned unchanged.
+    /// Returns a text file as UTF-8. Windows PowerShell writes UTF-16, so a file that starts with a UTF-16 byte-order mark is converted and
+    /// the mark is removed. Any other file is returned unchanged.
     package static func readText(_ path: String) throws(ReadError) -> [UInt8] {
         let bytes = try read(path), isLittleEndian = bytes.starts(with: [0xFF, 0xFE])
         guard isLittleEndian || bytes.starts(with: [0xFE, 0xFF]) else { return bytes }

@@ -4,10 +4,10 @@ internal import PeerCacheCore
 internal import Tracing
 #endif
 
-/// Owns tasks that are started outside a task group, such as on event loops. When the peer stops, it cancels them and starts no more.
+/// Owns tasks that start outside a task group, such as on event loops. When the peer stops, they are cancelled and no more can start.
 ///
-/// These tasks work for many callers, so they do not inherit the task-local values of the one that started them. A loader would otherwise
-/// store a value under, for example, the tenant of whichever request came first. Only the priority and the tracing context are passed on.
+/// A task may work for many callers, so it does not inherit task-local values. Otherwise a loader could, for example, see the tenant of
+/// whichever request came first, and store its value under that tenant. Only the priority and the tracing context are passed on.
 package final class TaskOwner: Sendable {
     private struct State {
         var tasks: [UInt64: Task<Void, Never>] = [:]

@@ -25,12 +25,12 @@ package struct TransportConfiguration: Sendable {
     /// This peer's record. Its address is filled in after binding.
     package var record: MemberRecord
     package var discovery: DiscoverySource?
-    /// The regions that have their own clusters, whose peers must not join this one.
+    /// The names of regions that run their own clusters. Peers from these regions must not join this cluster.
     package var otherRegions: Set<String> = []
     /// The timeout for discovery, after which it is cancelled and retried later.
     package var discoveryTimeout: Duration = .seconds(10)
     package var limits = ConnectionLimits()
-    /// The maximum number of concurrent observer connections. Further ones are refused.
+    /// The maximum number of connections from observers, which are clients that store no data. Further connections are refused.
     package var observersMax = 256
     package var group: any EventLoopGroup
     package var logger: Logger
@@ -52,21 +52,23 @@ package struct TransportConfiguration: Sendable {
 package struct ConnectionLimits: Sendable {
     /// The maximum number of outbound requests in flight. Further requests fail with `overloaded`.
     package var requestsMax = 8192
-    /// The maximum bytes of queued small items. Beyond it, requests fail with `overloaded`. At twice this limit, the connection is closed.
+    /// The maximum bytes in the send queue, not counting large values. Above this limit, requests fail with `overloaded`. If the queue
+    /// grows to twice the limit, the connection is closed.
     package var outboundBytesMax = 16 * 1024 * 1024
     /// The maximum bytes of large values being sent at a time. Further values wait.
     package var largeBytesMax = 16 * 1024 * 1024
     /// A connection that could not send anything for this long is closed.
     package var writeTimeout: Duration = .seconds(5)
-    /// How long a connection may stay open after a goodbye, so that pending data is sent and the peer can read it and close too.
+    /// How long a connection may stay open after sending its closing message, the goodbye. This gives the peer time to read the remaining
+    /// data and close its own end.
     package var goodbyeTimeout: Duration = .seconds(2)
-    /// A peer that sends nothing for this long is unresponsive, and the requests sent to it before then fail. A liveness probe is sent
-    /// before half of this time has passed.
+    /// A peer that sends nothing for this long counts as unresponsive, and requests that have waited this long for it fail. The connection
+    /// sends the peer a liveness probe before half of this time has passed.
     package var unresponsiveTimeout: Duration = .milliseconds(Int64(WireLimits.unresponsiveMilliseconds))
     /// The maximum number of chunked requests being assembled at a time.
     package var assembliesMax = 256
-    /// The maximum bytes of chunked values being assembled at a time. It must be at least ``largeBytesMax`` + ``valueBytesMax``, or the
-    /// receiver rejects values that the sender admitted.
+    /// The maximum bytes of chunked values being assembled at a time. It must be at least ``largeBytesMax`` + ``valueBytesMax``. Otherwise
+    /// the receiver could reject values from a sender that is within its own limits.
     package var assemblyBytesMax = 64 * 1024 * 1024
     package var assemblyTimeout: Duration = .seconds(10)
     /// The maximum size of a value. Larger values are rejected.
@@ -80,7 +82,6 @@ package struct TransportCounts: Sendable, Hashable {
     package var framesRefused: UInt64 = 0
     package var handshakesRefused: UInt64 = 0
     package var connectionsOpened: UInt64 = 0
-    /// The number of membership messages sent.
     package var gossipSent: UInt64 = 0
     package var gossipReceived: UInt64 = 0
     /// The total time for which this process was paused.
