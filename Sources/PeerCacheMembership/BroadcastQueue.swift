@@ -1,6 +1,7 @@
 internal import PeerCacheCore
 
-/// The updates that `GossipMachine` still has to gossip, at most one per member, ordered by fewest sends and then by importance.
+/// The updates that `GossipMachine` still has to gossip. The queue holds at most one update per member. The updates that have been sent
+/// least often go first, and ties are broken by importance, starting with deaths.
 struct BroadcastQueue: Sendable {
     struct Item: Sendable {
         var update: MemberUpdate
@@ -21,7 +22,7 @@ struct BroadcastQueue: Sendable {
 
     var isEmpty: Bool { items.isEmpty }
 
-    /// Replaces the member's queued update. If the old update included the member's record, the record is kept, because peers may lack it.
+    /// Replaces the member's queued update. If the old update carried the member's record, so does the new one, because peers may lack it.
     mutating func add(_ update: MemberUpdate, record: MemberRecord) {
         var item = Item(update: update)
         if let old = items[update.id] {

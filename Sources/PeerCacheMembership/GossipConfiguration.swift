@@ -24,7 +24,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var indirectProbeCount = 3
     /// How long a member that relays an indirect probe waits for the target's response before it sends a `nack`.
     package var nackAfter: Duration = .milliseconds(500)
-    /// The interval and the maximum number (0...16) of new connection attempts that a probe makes from `indirectProbeOffset` on.
+    /// From `indirectProbeOffset` on, a probe also opens new connections to its target: at this interval, and at most this many (0...16).
     package var freshDialEvery: Duration = .milliseconds(100)
     package var freshDialsMax = 7
 
@@ -43,7 +43,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var finalChallenges = 4
     package var finalChallengeInterval: Duration = .milliseconds(100)
     package var finalChallengeTimeout: Duration = .milliseconds(400)
-    /// A report that a member is dead is verified by pinging the member first if the member sent a frame within this time.
+    /// If a member sent a frame within this time, this peer pings the member before it accepts a report of the member's death.
     package var recentFrameWindow: Duration = .seconds(1)
     /// If an input arrives more than this long after a deadline, the process is assumed to have been paused.
     package var pauseThreshold: Duration = .milliseconds(200)
@@ -55,7 +55,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var gossipFanout = 3
     /// Each update is sent `retransmitFactor * ceil(log10(N + 1))` times, where `N` is the cluster size. The range is 1...100.
     package var retransmitFactor = 4
-    /// The byte limits for the updates in a probe message, and in a gossip round to one member. Each is 256 bytes...32 KiB.
+    /// The limits for the updates in one probe message and in one periodic gossip message. Each is 256 bytes...32 KiB.
     package var piggybackBytesMax = 1_200
     package var roundBytesMax = 8_192
 
@@ -74,7 +74,7 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     // MARK: Crash detection
 
-    /// The number of members that must stay connected to each member and can vote on its crash, 1...64.
+    /// The number of watchers per member, 1...64. A member's watchers stay connected to it and vote on whether it has crashed.
     package var watchers = 12
     /// The upper bound of the random delay before the first attempt to reconnect.
     package var redialJitter: Duration = .milliseconds(20)
@@ -82,7 +82,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var crashVoteDialTimeout: Duration = .milliseconds(250)
     /// The number of consecutive rejected connection attempts that a watcher needs before it votes, 2...100.
     package var rejectionsMin = 3
-    /// The minimum time between a watcher's first and last rejected dial before it votes. A cluster of two uses `twoMemberRejectionSpan`.
+    /// A watcher votes only after its dials have been rejected for at least this long. A cluster of two uses `twoMemberRejectionSpan`.
     package var rejectionSpan: Duration = .milliseconds(500)
     package var twoMemberRejectionSpan: Duration = .seconds(1)
     package var voteValidFor: Duration = .seconds(2)
@@ -93,9 +93,9 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     // MARK: Connections
 
-    /// The largest cluster in which every pair stays connected. In larger clusters, only member-watcher pairs stay connected.
+    /// Up to this cluster size, all members stay connected to each other. In larger clusters, members stay connected to their watchers.
     package var fullMeshMax = 128
-    /// The idle timeout for connections that `fullMeshMax` does not require to stay open.
+    /// The idle timeout for connections that do not have to stay open (see `fullMeshMax`).
     package var idleAfter: Duration = .seconds(300)
     /// The timeout for one dial, including the handshake, 1 ms...1 min.
     package var dialTimeout: Duration = .seconds(2)
@@ -111,8 +111,8 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     /// The maximum number of discovered addresses to keep, 1...65,536.
     package var candidatesMax = 4_096
-    /// The discovery interval before the first contact with a member, with 10 % jitter. Afterwards, `resolveEveryPartial` applies while
-    /// some discovered addresses belong to no member, and `resolveEvery` applies otherwise.
+    /// The intervals between discovery lookups, with 10 % jitter. `resolveEveryAlone` applies until this peer first contacts a member.
+    /// After that, `resolveEveryPartial` applies if some discovered addresses belong to no member, and `resolveEvery` applies otherwise.
     package var resolveEveryAlone: Duration = .seconds(5)
     package var resolveEveryPartial: Duration = .seconds(15)
     package var resolveEvery: Duration = .seconds(60)
@@ -127,7 +127,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var foreignCooldown: Duration = .seconds(60)
     /// The minimum interval between two warnings about the same problem.
     package var warningEvery: Duration = .seconds(600)
-    /// The interval between dials to a random dead member, with 10 % jitter. `retryEverySlow` applies 10 minutes after the death.
+    /// The interval between dials to a random dead member, with 10 % jitter. After `retryFastFor`, it slows to `retryEverySlow`.
     package var retryEvery: Duration = .seconds(5)
     package var retryEverySlow: Duration = .seconds(30)
     package var retryFastFor: Duration = .seconds(600)

@@ -29,7 +29,8 @@ extension GossipMachine {
 
     // MARK: Address reuse
 
-    /// Pings the other members that advertise `address`, because `peer` responded there. A member that does not respond is declared dead.
+    /// Called when `peer` has responded at `address`. Any other member with that address is pinged, and is declared dead unless it responds
+    /// too.
     mutating func challengeOtherMembers(_ peer: PeerID, at address: PeerAddress) {
         if configuration.isObserver { return }
         for member in members.values where member.record.address == address && member.status.isPresent {
@@ -39,14 +40,15 @@ extension GossipMachine {
         }
     }
 
-    /// Dials the other members that advertise `peer`'s address, because `peer`'s record alone does not prove that it has replaced them.
+    /// Dials any other member that advertises the same address as `peer`, to find out which of them really responds there. `peer` may have
+    /// replaced that member, but an advertised address alone does not prove it.
     mutating func verifyAddressOwners(_ address: PeerAddress, _ peer: PeerID) {
         for member in members.values where member.record.address == address && member.status.isPresent {
             if member.record.id != peer, member.record.id != me.id { dialAdditional(member.record.id) }
         }
     }
 
-    /// Reports that two members respond at one address. The older member is not challenged again until the next warning is due.
+    /// Reports that two members respond at one address. Until `warningEvery` has passed, `old` is not challenged over this address again.
     mutating func noteConflict(of old: MemberRecord, with successor: PeerID?) {
         let other =
             successor
@@ -73,8 +75,9 @@ extension GossipMachine {
 
     // MARK: Dead members
 
-    /// Dials a random dead member, which is the only way to heal a partition whose sides have declared each other dead. Most partitions are
-    /// short, so this runs every second after a death, then every `retryEvery`, and after 10 minutes every `retryEverySlow`. O(members).
+    /// Dials a random dead member. This is the only way to heal a partition whose sides have declared each other dead. O(members).
+    /// Most partitions are short, so retries slow down over time. They run every second just after a death, then at `retryEvery`, and at
+    /// `retryEverySlow` once the member has been dead for 10 minutes.
     mutating func retryDeadMember() {
         let includesOld = slowRetryAt <= now
         if includesOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
@@ -98,7 +101,6 @@ extension GossipMachine {
         startDial(to: member.record.address, .deadMember, expecting: member.record.id, limit: configuration.dialTimeout)
     }
 
-    /// Brings the next retry forward because a member has just been declared dead.
     mutating func retrySoon() {
         let nextRetry = now + random.jittered(retryEveryRecent)
         retryAt = retryAt.map { min($0, nextRetry) }

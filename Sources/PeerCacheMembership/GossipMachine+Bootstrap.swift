@@ -16,13 +16,14 @@ package enum BootstrapStatus: Hashable, Sendable {
 }
 
 extension GossipMachine {
-    /// Why this peer cannot yet assume that it is alone, if there is a reason. Only meaningful with discovery. O(members + addresses).
+    /// Why this peer cannot yet assume that it is alone, or `nil` if it can or if it knows other members. The result is only meaningful if
+    /// discovery is configured. O(members + addresses).
     package var bootstrapStatus: BootstrapStatus? {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
         for (address, entry) in foreignAddresses where seeds.contains(address) && isRejectionRecent(entry) {
             switch entry.reason {
             case .cluster, .secret, .clock, .region, .http, .encryption, .certificate: return .foreign(address, entry.reason)
-            // A version mismatch is normal during a rolling deploy, which waits for this peer to become ready.
+            // A version mismatch is normal during a rolling deploy. It must not block startup, because the deploy waits for this peer.
             case .version, .settings, .isSelf: break
             }
         }
@@ -52,8 +53,8 @@ extension GossipMachine {
         return mayBeUnlisted && now - since < configuration.staleDiscoveryTimeout
     }
 
-    /// Whether the discovery result may have been cached before this peer started. Name servers cache both positive and negative responses.
-    /// A result that contains this peer's host is newer than this peer's start, so it includes all peers that started earlier.
+    /// Whether the discovery result may predate this peer's start, because name servers cache responses, even "no such name". If the result
+    /// lists this peer's host, it was produced after this peer started, so it also lists all peers that started earlier.
     private var mayBeUnlisted: Bool {
         if !hasDiscovered { return true }
         return configuration.expectsOwnAddressInDiscovery

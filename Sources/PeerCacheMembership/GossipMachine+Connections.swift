@@ -8,7 +8,6 @@ extension GossipMachine {
     /// A connection counts as stuck if nothing arrives on it for this long after a ping.
     private static let stuckAfter = Duration.milliseconds(300)
 
-    /// Handles a completed handshake on a dialled or accepted connection.
     mutating func handleEstablished(_ id: ConnectionID, _ record: MemberRecord) {
         let dial = dials[id], peer = record.id
         if let dial {
@@ -24,7 +23,8 @@ extension GossipMachine {
         let isNewcomer = members[peer] == nil
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
-            // The record was rejected. If another member has the same origin tag, send its record so that the remote peer picks a new ID.
+            // The peer's record was rejected. If a member already has the peer's origin tag, send that member's record, so that the peer
+            // notices the clash and generates a new ID.
             postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
             if let existing = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
                 send(.updates(placement: digest, [MemberUpdate(existing, withRecord: true)]), to: peer, on: id)
@@ -40,7 +40,7 @@ extension GossipMachine {
         let isFirst = add(id, of: peer)
         if !hadContact { firstContactAt = now }
         sendInitialMessages(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
-        // Different records at one incarnation mean that two processes have used this ID. Send the remote peer the record we know.
+        // Two different records with the same incarnation mean that two processes have used this ID. Show the peer the other record.
         if member.record.incarnation == record.incarnation, !member.record.hasSameContents(as: record) || member.record.hlc != record.hlc {
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
         }
@@ -64,8 +64,8 @@ extension GossipMachine {
         return isFirst
     }
 
-    /// Sends the messages that were waiting for a connection. An outbound handshake proves that the member was alive at `dialledAt`. An
-    /// inbound handshake proves nothing, because the member may have died after sending its handshake messages.
+    /// Sends the messages that were waiting for a connection. If this peer dialled, the handshake also proves that the member was alive at
+    /// `dialledAt`. An inbound handshake is no such proof, because the member may have died since it sent its handshake messages.
     private mutating func sendInitialMessages(_ member: Member, on id: ConnectionID, isFirst: Bool, dialledAt: Instant?) {
         let peer = member.record.id
         noteContact(with: peer)
@@ -95,12 +95,12 @@ extension GossipMachine {
             if link.open.isEmpty { links[peer] = nil }
             return
         }
-        // The member's own goodbye is authoritative, and its `left` update may have been lost.
+        // The goodbye comes from the member itself, so it is proof enough. Do not wait for the `left` update, which may have been lost.
         if case .closedByPeer(.leaving) = outcome { return declareLeft(member) }
         var wait = random.duration(upTo: configuration.redialJitter)
         switch outcome {
         case .resetByPeer, .closedByPeer(nil):
-            // A connection that closes without a goodbye opens a crash vote, but does not count as a vote itself.
+            // A close without a goodbye may be a crash, so open a crash vote. Only rejected dials count as evidence in that vote.
             openCrashVote(about: member)
         case .timedOut:
             probeNext(peer)
@@ -112,7 +112,8 @@ extension GossipMachine {
         if link.open.isEmpty, crashVotes[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
     }
 
-    /// Handles the end of a connection that this peer closed. A `leaving` goodbye still counts, because both sides may close at once.
+    /// Handles the end of a connection that this peer closed. The remote peer may have closed it at the same moment with a `leaving`
+    /// goodbye, in which case that peer is still marked as `left`.
     private mutating func handleLocalClose(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         guard case .closedByPeer(.leaving) = outcome, let peer = recentlyClosed.last(where: { $0.id == id })?.peer,
             let member = members[peer],
@@ -144,8 +145,11 @@ extension GossipMachine {
         probeRound.insert(peer, at: probeRoundIndex)
     }
 
-    /// Keeps one connection per pair: the oldest that the peer with the lower ID dialled, or else the oldest. Each peer closes only the
-    /// duplicates that it dialled, so that both ends agree. If `replacesStuck` is set, `newest` first replaces any stuck connections.
+    /// Closes extra connections to `peer`. If `replacesStuck` is set, the stuck connections are closed first, because `newest` replaces
+    /// them.
+    ///
+    /// Both ends must keep the same connection, so both choose the oldest one that was dialled by the peer with the lower ID. If that peer
+    /// dialled none, they choose the oldest overall. Each end then closes only the duplicates that it dialled itself.
     private mutating func closeDuplicates(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
         var retained: [Link.Connection] = []
@@ -185,14 +189,14 @@ extension GossipMachine {
         return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.lastReceivedAt < $1.lastReceivedAt }?.id
     }
 
-    /// Whether the member sent a frame very recently. If so, a report of its death is either wrong or will soon be confirmed locally.
+    /// Whether the member sent a frame very recently. If so, a report of its death may be wrong, so this peer checks for itself first.
     func hasRecentFrame(_ peer: PeerID) -> Bool {
         links[peer]?.open.contains { now - $0.lastReceivedAt < configuration.recentFrameWindow } ?? false
     }
 
     func newLink() -> Link { Link(lastReceivedAt: now, backoff: configuration.backoffMin) }
 
-    /// Connects to a member that joined or returned. The peer with the higher ID dials later, to avoid opening a duplicate connection.
+    /// Connects to a member that joined or returned. The peer with the higher ID waits longer, so that the two do not both dial at once.
     mutating func startLink(to peer: PeerID) {
         if links[peer] == nil { links[peer] = newLink() }
         guard links[peer]?.open.isEmpty == true, keepsConnection(to: peer) else { return }

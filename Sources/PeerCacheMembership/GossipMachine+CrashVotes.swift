@@ -1,14 +1,15 @@
 internal import PeerCacheCore
 
-/// Crash votes. The kernel closes a killed process's connections and refuses new ones. A member is declared crashed when a majority of its
-/// watchers observe this and no peer gets a response from it. See Membership.md, "Crashes".
+/// Crash votes detect killed processes quickly. When a process is killed, the kernel closes its connections and refuses new ones. A member
+/// is declared crashed if a majority of its watchers (the peers that monitor it) observe this, and no peer gets a response from the member.
+/// See Membership.md, "Crashes".
 extension GossipMachine {
     /// The state of a crash vote on one member.
     struct CrashVote: Sendable {
         var incarnation: UInt32
         var openedAt: Instant
         var generation: UInt64
-        /// The sequence number of this vote's pings. They go to the member, and to three other members to check this peer's connectivity.
+        /// The sequence number of this vote's pings. This peer pings the accused member, and three others to check its own connectivity.
         var sequence: UInt64
         /// Whether this peer is one of the member's watchers, which must dial it and may vote.
         var isWatcher: Bool
@@ -16,7 +17,7 @@ extension GossipMachine {
         var rejections = 0
         /// Whether this peer has sent or received an accusation in this crash vote.
         var isAnnounced = false
-        /// Other members heard from since the vote opened, as evidence that this peer is connected. Keeps only as many as voting needs.
+        /// Up to two other members that sent a frame since the vote opened. They show that this peer is not cut off, so it may vote.
         var received: [PeerID] = []
         /// The time of each voter's latest vote.
         var votes = SortedMap<PeerID, Instant>()
@@ -91,12 +92,12 @@ extension GossipMachine {
         }
     }
 
-    /// Cancels the crash vote on `peer` if `sequence` acknowledges one of the vote's pings.
     mutating func handleCrashVoteAck(_ peer: PeerID, _ sequence: UInt64) {
         if let current = crashVotes[peer], current.sequence == sequence { cancelCrashVote(peer) }
     }
 
-    /// Handles a new connection to `peer`. If it was dialled after the crash vote opened, cancels the vote. Otherwise, pings `peer` on it.
+    /// Handles a new connection to `peer`. A dial that started after the crash vote opened proves that `peer` is alive, so it cancels the
+    /// vote. Any other connection may predate the crash, so `peer` is pinged on it.
     mutating func handleCrashVoteConnection(_ peer: PeerID, on connection: ConnectionID, dialledAt: Instant?) {
         guard let current = crashVotes[peer] else { return }
         if let dialledAt, dialledAt >= current.openedAt { return cancelCrashVote(peer) }
@@ -118,7 +119,6 @@ extension GossipMachine {
         if links[peer]?.open.isEmpty == true, keepsConnection(to: peer) { dialSoon(peer) }
     }
 
-    /// Ends the crash vote if the member is no longer placed or has announced a higher incarnation.
     mutating func updateCrashVote(of member: Member) {
         guard let current = crashVotes[member.record.id] else { return }
         if !member.status.isPlaced {
@@ -135,7 +135,6 @@ extension GossipMachine {
         for watcher in watchers(of: peer) where watcher != me.id { sendOrQueue(message, to: watcher) }
     }
 
-    /// Casts this peer's vote if it has enough evidence, and then counts the votes.
     private mutating func vote(about peer: PeerID) {
         guard let current = crashVotes[peer], current.isWatcher, let first = current.firstRejection else { return }
         let requiredSpan = memberCount <= 2 ? configuration.twoMemberRejectionSpan : configuration.rejectionSpan
@@ -150,7 +149,8 @@ extension GossipMachine {
         count(votesAbout: peer)
     }
 
-    /// Declares the crash if a majority of the unsuspected watchers have voted. With more than two members, this takes at least two votes.
+    /// Declares the member crashed if a majority of its watchers have voted, not counting watchers that are suspected themselves. In a
+    /// cluster of more than two members, at least two votes are required.
     private mutating func count(votesAbout peer: PeerID) {
         guard let current = crashVotes[peer], let member = members[peer] else { return }
         let eligible = watchers(of: peer).filter { id in id == me.id || members[id]?.status == .alive && crashVotes[id] == nil }
@@ -161,7 +161,6 @@ extension GossipMachine {
         declareDead(member, .crashed)
     }
 
-    /// Handles an accusation, vote or objection from another peer.
     mutating func received(_ accusation: Accusation, from peer: PeerID) {
         let subject = accusation.subject
         guard subject != me.id else {
@@ -186,12 +185,12 @@ extension GossipMachine {
         }
     }
 
-    /// Closes a crash vote that has timed out.
     mutating func expireCrashVote(_ peer: PeerID, _ generation: UInt64) {
         if let current = crashVotes[peer], current.generation == generation { closeCrashVote(peer) }
     }
 
-    /// Discounts the rejected dials seen before this process was paused, so that they do not count towards a crash vote with later ones.
+    /// Called after this process was paused. Each crash vote keeps at most one earlier rejected dial, and the pause does not count towards
+    /// `rejectionSpan`. Otherwise, rejections from before and after the pause could add up to a vote.
     mutating func delayCrashVotes(by lateness: Duration) {
         crashVotes.updateAll { _, current in
             current.rejections = min(current.rejections, 1)

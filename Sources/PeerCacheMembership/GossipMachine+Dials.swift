@@ -22,7 +22,6 @@ extension GossipMachine {
         if isScheduled == true { timers.add(.dial(peer), at: at.nanoseconds) }
     }
 
-    /// Dials the member now, unless a dial is already in flight or scheduled.
     mutating func dialSoon(_ peer: PeerID) {
         if links.change(peer, { $0.dials == 0 && $0.dialAt == nil }) == true { dial(peer, in: .zero) }
     }
@@ -54,8 +53,8 @@ extension GossipMachine {
         startDial(to: member.record.address, .additional(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
-    /// Returns `false` if a recent dial to the address reached this process or a peer with a skewed clock. Even this peer's own advertised
-    /// address may be dialled, because the advertised address may be wrong.
+    /// Returns `false` if a recent dial to the address reached this same process, or a peer with a skewed clock. This peer's own advertised
+    /// address is not ruled out in advance, because that address may be wrong and really belong to another peer.
     func canDial(_ address: PeerAddress) -> Bool {
         (ownAddresses[address].map { $0 <= now } ?? true) && clockSkewCooldownEnd(of: address) == nil
     }
@@ -82,7 +81,6 @@ extension GossipMachine {
         }
     }
 
-    /// Records which peer responded at a discovered address, and resets the address's backoff.
     mutating func recordSeedResponse(_ dial: Dial, answeredBy peer: PeerID) {
         seeds.change(dial.address) { seed in
             seed.lastResponder = peer
@@ -92,7 +90,6 @@ extension GossipMachine {
         }
     }
 
-    /// Delays the next dial to a discovered address and doubles its backoff.
     mutating func postponeSeedDial(_ dial: Dial?, atLeast pause: Duration) {
         guard let dial, let seed = seeds[dial.address] else { return }
         let jitter = random.duration(upTo: seed.backoff / 4)
@@ -102,7 +99,6 @@ extension GossipMachine {
         }
     }
 
-    /// Handles a dial that ended without a successful handshake.
     mutating func dialFailed(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         guard let dial = dials[id] else { return }
         endDial(id, dial)
@@ -138,7 +134,7 @@ extension GossipMachine {
 
     private var candidateDials: Int { dials.values.count { $0.target == .candidate } }
 
-    /// Dials discovered addresses that belong to no known member, by due time and rank, and schedules the next attempt. O(addresses).
+    /// Dials the discovered addresses that are due and belong to no known member, and schedules the next attempt. O(addresses).
     mutating func dialSeeds() {
         guard stage == .joined, !seeds.isEmpty else { return }
         var availableDials = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)

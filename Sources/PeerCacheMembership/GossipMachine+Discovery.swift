@@ -15,12 +15,12 @@ extension GossipMachine {
         return seeds.values.contains { !$0.isKnown } ? configuration.resolveEveryPartial : configuration.resolveEvery
     }
 
-    /// Handles a discovery result, which may be incomplete if `failed` is set. An empty result keeps the old addresses, as DNS may be down.
+    /// Handles a discovery result, which may be incomplete if `failed` is set. An empty result keeps the old addresses in case DNS is down.
     mutating func discovered(_ addresses: [PeerAddress], failed: Bool) {
         if !failed { hasDiscovered = true }
         if !hasDiscovered { discoveryRespondedAt = nil } else if discoveryRespondedAt == nil { discoveryRespondedAt = now }
         updateSeeds(at: addresses)
-        // Do not check `bootstrapStatus`, because it reports `.searching` instead of `.unlisted` while addresses are still being tried.
+        // `bootstrapStatus` is not usable here, because it hides `.unlisted` behind `.searching` while addresses are still being tried.
         let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchTimeout
         if retriesSoon {
             resolveAt = resolveAt.map { min($0, now + random.jittered(Self.resolveEverySearching)) }
@@ -70,8 +70,8 @@ extension GossipMachine {
         }
     }
 
-    /// Handles a dial that reached this process, and challenges other members with that address. The address is skipped only temporarily,
-    /// because a proxy may route it elsewhere next time.
+    /// Handles a dial that reached this same process. Any other member that advertises the address may be gone, so it is challenged. This
+    /// peer stops dialling the address, but only for a while, because a proxy may route the address elsewhere next time.
     mutating func handleSelfDial(at address: PeerAddress) {
         if !ownAddresses.contains(address), ownAddresses.count >= Self.ownAddressesMax, let first = ownAddresses.values.min() {
             ownAddresses.removeAll { _, until in until <= first }
@@ -81,8 +81,9 @@ extension GossipMachine {
         challengeOtherMembers(me.id, at: address)
     }
 
-    /// Handles a handshake with another process that has this peer's origin tag, and usually its ID, as happens with a clone or a restored
-    /// snapshot. The process that started later generates a new ID. If both started at the same time, the dialer generates it.
+    /// Handles a handshake with another process that has this peer's origin tag. Usually the whole ID is the same, because a machine was
+    /// cloned or restored from a snapshot. The process that started later must generate a new ID. If both started at the same time, the
+    /// process that dialled must generate one.
     mutating func handleDuplicateIdentity(_ record: MemberRecord, on id: ConnectionID) {
         let isLater = record.hlc < me.hlc || record.hlc == me.hlc && !Self.isInbound(id)
         if isLater, stage == .idle || stage == .joined, shouldWarn(.duplicate) { emit(.duplicateIdentity) }
@@ -124,7 +125,6 @@ extension GossipMachine {
         reason == .clock ? min(.seconds(5), configuration.foreignCooldown) : configuration.foreignCooldown
     }
 
-    /// Handles a member closing its connection because of clock skew.
     mutating func handleClockSkewClose(by member: Member) {
         let cooldownEnd = now + cooldown(after: .clock)
         seeds.updateAll { _, seed in
@@ -133,8 +133,8 @@ extension GossipMachine {
         handleForeignAddress(at: member.record.address, .clock)
     }
 
-    /// Returns when an address that was rejected for clock skew may be dialled again. Every handshake would fail until then. Only clock
-    /// skew suspends dials, because some other kinds of rejection are needed as evidence of a crash.
+    /// Returns when an address that was rejected for clock skew may be dialled again, or `nil` if it may be dialled now. Dials are
+    /// suspended because their handshakes would fail. Other rejections do not suspend dials, because crash votes need some as evidence.
     func clockSkewCooldownEnd(of address: PeerAddress) -> Instant? {
         guard let entry = foreignAddresses[address], entry.reason == .clock, entry.retryAt > now else { return nil }
         return entry.retryAt

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Spreads updates by piggybacking them on probes, in periodic gossip rounds, and immediately when a status changes.
+/// Spreads updates in three ways: piggybacked on probes, in periodic gossip rounds, and in an immediate *flush* when a status changes.
 extension GossipMachine {
     private static let updatesPerMessageMax = 1_024
     private static let flushMembers = 4
@@ -21,7 +21,6 @@ extension GossipMachine {
         if urgently { isUrgent = true }
     }
 
-    /// Returns the updates to piggyback on one probe message.
     mutating func takeUpdates() -> [MemberUpdate] {
         if queue.isEmpty { return [] }
         return queue.next(bytes: configuration.piggybackBytesMax, countMax: Self.updatesPerMessageMax, receivers: 1, sendsMax: sendsMax)

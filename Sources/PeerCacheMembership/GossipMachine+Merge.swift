@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
 extension Member {
-    /// The precedence of the status at equal incarnations. `leaving` outranks `suspect`, so that a suspicion does not put a leaving peer
-    /// back into the placement.
+    /// Decides which status wins if two entries have the same incarnation. `leaving` outranks `suspect`, because suspects hold slots, so a
+    /// suspicion would otherwise put a leaving peer back into the placement.
     private var rank: Int {
         switch status {
         case .alive: 0
@@ -13,9 +13,11 @@ extension Member {
         }
     }
 
-    /// Merges two entries for a member. `left` is final. Otherwise the higher incarnation wins, and then the higher rank. Merging is
-    /// commutative and idempotent, so tables converge regardless of message order. Only two processes with the same ID can issue different
-    /// records for one incarnation, in which case the first record is kept (``GossipMachine/handleUpdateAboutSelf(_:)``).
+    /// Merges two entries for the same member. `left` always wins. Otherwise the higher incarnation wins, and then the higher `rank`.
+    /// Merging is commutative and idempotent, so tables converge regardless of message order.
+    ///
+    /// If two processes share an ID, they can issue different records with the same incarnation. The merge then keeps the record that
+    /// arrived first, and ``GossipMachine/handleUpdateAboutSelf(_:)`` resolves the conflict.
     func merged(with other: Member) -> Member {
         let newer = other.record.incarnation > record.incarnation ? other : self
         if status == .left || other.status == .left {
@@ -43,7 +45,7 @@ extension MemberRecord {
 extension GossipMachine {
     private static let fetchesPerMessage = 64
 
-    /// The origin of an entry, which determines whether it is gossiped further and whether it is verified first.
+    /// Where a member entry came from. This decides whether the entry is verified before it is applied, and whether it is gossiped on.
     enum Source {
         /// This peer observed it directly.
         case firstHand
@@ -127,7 +129,7 @@ extension GossipMachine {
         adopt(result, over: local, source)
     }
 
-    /// Challenges or suspects a member that a full sync reports as dead, because the report may date from a partition.
+    /// Lets a member refute a death that a full sync reported, because the report may be left over from a partition that has since healed.
     private mutating func verifySyncedDeath(_ report: Member, _ local: Member, from sender: PeerID) {
         if hasRecentFrame(report.record.id) { startFinalChallenges(report, from: sender) } else { suspect(local, deathReport: report) }
     }

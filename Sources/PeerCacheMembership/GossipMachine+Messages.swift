@@ -1,9 +1,7 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// The minimum interval between full syncs that are triggered by differing placements.
     private static let placementSyncInterval = Duration.seconds(1)
-    /// The minimum interval between reminders to a member that it has been declared dead.
     private static let deathReportInterval = Duration.milliseconds(400)
 
     mutating func receive(_ message: GossipMessage, from peer: PeerID, on connection: ConnectionID) {
@@ -74,7 +72,8 @@ extension GossipMachine {
         send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: connection)
     }
 
-    /// Starts a full sync once received placement digests have differed from ours for a second, which is too long for updates in flight.
+    /// Starts a full sync if other peers' placement digests have differed from this peer's for a second. A brief difference is normal while
+    /// an update is spreading, but a longer one suggests that an update was missed.
     private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
         if remote == digest {
             placementDiffersSince = nil
@@ -113,11 +112,12 @@ extension GossipMachine {
         }
         if indicatesDuplicate(received) {
             verifyDuplicate(received.record)
-            // Peers keep the first record they see for an incarnation, so raise ours to supersede the other process's record.
+            // Peers keep the first record that they see for an incarnation, so only a higher incarnation replaces the duplicate's record.
             if received.recordTimestamp > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
         }
         guard received.status == .dead || received.status == .suspect else { return false }
-        // A dead member loses its slots but a suspect does not, so handle a death report even if the suspicion was already refuted.
+        // A death matters even if this peer has already refuted the suspicion that led to it. Unlike a suspect, a dead member loses its
+        // slots, so this peer's stored entries may be stale.
         let isNewDeathReport = received.status == .dead && incarnation > deadIncarnation
         if incarnation >= me.incarnation {
             raiseIncarnation(above: incarnation)

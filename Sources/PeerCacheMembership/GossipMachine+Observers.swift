@@ -1,6 +1,7 @@
 internal import PeerCacheCore
 
-/// Observers poll members for changes to the table. Members keep no state about observers and ignore their reports.
+/// An observer is a client that follows the member table without joining the cluster. It polls members for changes to the table. Members
+/// keep no state about observers, and ignore what observers report about other peers.
 extension GossipMachine {
     // MARK: Member side
 
@@ -42,8 +43,8 @@ extension GossipMachine {
 
     private static let unlistedFor = Duration.seconds(5)
 
-    /// Removes members that have been missing from complete summaries for several seconds. If the whole cluster was replaced while this
-    /// observer was disconnected, no remaining peer could report their departure.
+    /// Removes members that other peers' complete summaries have omitted for several seconds. This matters if the whole cluster was
+    /// replaced while this observer was disconnected, because none of the new members can report that the old members departed.
     mutating func dropUnlisted(_ remote: TableSummary, _ cutoff: UInt64) {
         let listed = Set(remote.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
         for member in members.values where isListed(member, cutoff) {

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Probes one member per period, first directly, and then through relays and over new connections.
+/// Probes one member per period. The probe pings the member directly, then asks other members (relays) to ping it, and redials it.
 extension GossipMachine {
     private static let relaysMax = 256
 
@@ -49,7 +49,6 @@ extension GossipMachine {
         return members.values.filter { $0.status.isPresent && $0.record.id != me.id }.map(\.record.id)
     }
 
-    /// Inserts a new member at a random position in the rest of the probe round.
     mutating func addToProbeRound(_ id: PeerID) {
         guard presentCount <= configuration.fullMeshMax, !configuration.isObserver else { return }
         let left = probeRound.count - probeRoundIndex
@@ -95,13 +94,13 @@ extension GossipMachine {
         for peer in chosen { sendOrQueue(.relay(sequence: current.sequence, target: current.target, updates: takeUpdates()), to: peer) }
     }
 
-    /// Ends the current probe, and suspects its target if it did not respond.
     private mutating func endProbe() {
         guard let ended = probe else { return }
         probe = nil
         probeStepAt = nil
         guard !ended.isAnswered, let member = members[ended.target], member.status.isPresent else { return }
-        // If relays sent no nack, this peer may be slow or partitioned. A single relay is ignored, because it may itself be at fault.
+        // A relay that cannot reach the target sends a nack. If nacks are missing too, this peer may be the one that is slow or
+        // partitioned, so its health score worsens. A lone relay's silence is ignored, because that relay may itself be at fault.
         let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
         changeHealth(by: ended.relays > 0 ? max(0, missing) : 1)
         trace(.probeFailed(ended.target))
@@ -111,7 +110,7 @@ extension GossipMachine {
 
     // MARK: Responses
 
-    /// Handles an ack for this peer's own probe (direct or relayed), for a probe that it relays, or for a challenge.
+    /// Handles an ack. It may answer this peer's own probe, a ping that this peer relayed for another member, or a challenge.
     mutating func handleAck(_ sequence: UInt64, by peer: PeerID) {
         if let current = probe, current.sequence == sequence { probeSucceeded(measured: current.step == 1 && current.target == peer) }
         if let relay = relays[sequence], relay.target == peer {
@@ -130,7 +129,8 @@ extension GossipMachine {
         if measured { noteRoundTrip((now - current.startedAt).nanosecondsSaturating) }
     }
 
-    /// Updates the lower-quartile estimate `roundTrip`. A higher sample adds `roundTrip / 64`; a lower one subtracts `3 * roundTrip / 64`.
+    /// Moves `roundTrip` a small step towards the sample. Steps down (3/64 of the estimate) are three times as large as steps up (1/64), so
+    /// the estimate settles at the lower quartile.
     private mutating func noteRoundTrip(_ sample: Int64) {
         if roundTrip == 0 { return roundTrip = max(1, sample) }
         let step = max(4, roundTrip / 16)

@@ -3,7 +3,7 @@ internal import PeerCacheCore
 /// Manages suspicions. A suspicion times out sooner as more peers confirm it. The suspect can refute it at any time, and is sent challenges
 /// (pings that carry the suspicion) before it is declared dead.
 extension GossipMachine {
-    /// Suspects a member because a local probe failed, or because a full sync reported it as dead in `deathReport`.
+    /// Suspects a member, either because this peer's probe failed or because a full sync listed the member as dead (`deathReport`).
     mutating func suspect(_ member: Member, deathReport: Member? = nil) {
         let peer = member.record.id
         switch member.status {
@@ -13,7 +13,8 @@ extension GossipMachine {
             enqueueUpdate(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
         case .suspect: recordSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
         case .leaving:
-            // A leaving member holds no slots, so the suspicion is not gossiped. It still times out, so that `leaving` always ends.
+            // A leaving member holds no slots, so the suspicion is not gossiped. Its timeout still runs, so that a member that hangs cannot
+            // stay `leaving` forever.
             if links.change(peer, { $0.suspicion == nil }) == true {
                 startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
             }
@@ -90,7 +91,6 @@ extension GossipMachine {
         sendFinalChallenge(peer, verifying.generation)
     }
 
-    /// Sends the next final challenge, or declares the member dead if none are left.
     mutating func sendFinalChallenge(_ peer: PeerID, _ generation: UInt64) {
         guard let member = members[peer], member.status.isPresent, let suspicion = links[peer]?.suspicion,
             suspicion.generation == generation, case .verifying(let report) = suspicion.phase
@@ -113,7 +113,6 @@ extension GossipMachine {
         schedule(scaled(wait), .finalChallenge(peer, generation: generation))
     }
 
-    /// Sends a challenge on every open connection to the member, and dials a new one.
     private mutating func challenge(_ peer: PeerID) {
         guard let link = links[peer], let ping = makeChallenge(for: peer) else { return }
         for open in link.open { send(ping, to: peer, on: open.id) }
@@ -135,7 +134,6 @@ extension GossipMachine {
         return .ping(sequence: suspicion.sequence, placement: digest, updates: [update])
     }
 
-    /// Sends a challenge as the first message on a new connection to a suspect.
     mutating func challengeOnNewConnection(_ peer: PeerID, on connection: ConnectionID) {
         if let ping = makeChallenge(for: peer) { send(ping, to: peer, on: connection) }
     }
@@ -151,8 +149,8 @@ extension GossipMachine {
         startVerifying(peer, suspicion)
     }
 
-    /// Challenges a member because another peer responded at its address. The challenge says `suspect` rather than `dead`, because no peer
-    /// has declared it dead yet, and a member that learns of its own death stops trusting its stored data.
+    /// Challenges a member because a different peer responded at the member's address. The challenge reports the member as `suspect`, not
+    /// `dead`. No peer has declared the member dead yet, and a member that is told of its own death stops trusting its stored data.
     mutating func startFinalChallenges(_ member: Member, replacedBy successor: PeerID) {
         let peer = member.record.id
         guard let link = links[peer], link.suspicion?.successor == nil else { return }
@@ -178,7 +176,6 @@ extension GossipMachine {
         enqueueUpdate(member.record.id, withRecord: false, urgently: true)
     }
 
-    /// Marks the member as `left` after its final goodbye.
     mutating func declareLeft(_ member: Member) {
         put(Member(member.record, status: .left, since: now.hlc), over: member)
         enqueueUpdate(member.record.id, withRecord: false, urgently: true)

@@ -1,6 +1,7 @@
 internal import PeerCacheCore
 
-/// Full sync. Two peers compare digests, exchange summaries of what differs, and then fetch the records they lack in batches.
+/// A full sync makes two peers' member tables equal. The peers compare digests, exchange summaries of the parts that differ, and then fetch
+/// the records that they lack in batches.
 extension GossipMachine {
     /// The progress of fetching missing records from one peer. One batch is in flight at a time.
     struct SyncSession: Sendable {
@@ -49,7 +50,8 @@ extension GossipMachine {
 
     mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if remote.cutoff < departedCutoff {
-            // The peer still lists members that we have purged. Reply with our later cutoff. The peer then uses it, so this cannot loop.
+            // The remote peer's cutoff is older, so it may still list members that this peer has purged. Reply with this peer's digest and
+            // later cutoff. The remote peer then compares using that cutoff, so the two cannot keep exchanging digests.
             if remote.low == digest, remote.high == secondDigest { return }
             return send(.digest(tableDigest), to: peer, on: connection)
         }
@@ -117,7 +119,6 @@ extension GossipMachine {
         TableSummary.Entry(id: member.record.id, incarnation: member.record.incarnation, status: member.status)
     }
 
-    /// Whether `one` supersedes `other`.
     private static func isNewer(_ one: TableSummary.Entry, than other: TableSummary.Entry) -> Bool {
         if one.status == .left || other.status == .left { return one.status == .left && other.status != .left }
         if one.incarnation != other.incarnation { return one.incarnation > other.incarnation }
@@ -203,7 +204,7 @@ extension GossipMachine {
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
         let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
         let missing = syncs[index].requested.filter { !received.contains($0) }
-        // Request the entries that did not fit again, unless the response contained none of the requested entries.
+        // Missing entries may not have fit into the response, so request them again. Give up on them if no requested entry arrived.
         if missing.count < syncs[index].requested.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
         syncs[index].requested = []
         requestNextBatch(index, on: connection)

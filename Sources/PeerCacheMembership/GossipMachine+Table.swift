@@ -38,7 +38,6 @@ extension GossipMachine {
         emitEvents(member, over: old)
     }
 
-    /// Ends the suspicion if the member has departed or has announced a higher incarnation.
     private mutating func endObsoleteSuspicion(of member: Member) {
         let id = member.record.id
         guard let suspicion = links[id]?.suspicion else { return }
@@ -47,8 +46,9 @@ extension GossipMachine {
         if member.status.isPresent, suspicion.isAddressReused { noteConflict(of: member.record, with: suspicion.successor) }
     }
 
-    /// Tells a returning member that it was declared dead, because a paused process may refute an older suspicion without learning of its
-    /// death. The report is sent on an open connection and on each new connection until the member raises its incarnation again.
+    /// Tells a member that has returned from `dead` that it was declared dead. The member may not know: a paused process can wake up and
+    /// refute an older suspicion, which also overrides the death. The report is sent on an open connection, and again on each new
+    /// connection until the member raises its incarnation again.
     private mutating func notifyReturningMember(on member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
@@ -86,7 +86,6 @@ extension GossipMachine {
         }
     }
 
-    /// Updates and gossips this peer's own entry.
     mutating func setOwnStatus(_ status: MemberStatus, withRecord: Bool) {
         if configuration.isObserver { return }
         let old = members[me.id]
@@ -121,7 +120,7 @@ extension GossipMachine {
             .sorted { ($0.since, $0.record.id) < ($1.since, $1.record.id) }
     }
 
-    /// Returns the first of ``departed()`` in one pass without copying, because it is called for every member that joins a full table.
+    /// Returns the member that departed first. Every join to a full table calls this, so it avoids the copy and sort of ``departed()``.
     func oldestDeparted() -> Member? {
         if departedCount == 0 { return nil }
         let departed = members.keys.indices.lazy.filter { !members.values[$0].status.isPresent && members.keys[$0] != me.id }
@@ -144,7 +143,7 @@ extension GossipMachine {
         tableChanged = true
     }
 
-    /// Purges old departed members. The cutoff advances in whole HLC hours, so that peers with slight clock skew purge the same members.
+    /// Purges old departed members. The cutoff advances in whole hours, so that peers purge the same members despite slight clock skew.
     mutating func advanceCutoff() {
         let hours = now.clusterMilliseconds / 3_600_000
         let cutoff = HybridLogicalClock.reading(atMilliseconds: (hours - min(hours, configuration.departedHours)) * 3_600_000)

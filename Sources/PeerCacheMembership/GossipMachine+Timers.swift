@@ -55,12 +55,12 @@ extension GossipMachine {
         return generation
     }
 
-    /// Returns the duration extended according to `healthScore`.
+    /// Lengthens a timeout when this peer is unhealthy, so that an overloaded peer does not suspect healthy members.
     func scaled(_ duration: Duration) -> Duration { duration * (1 + healthScore) }
 
     mutating func changeHealth(by change: Int) { healthScore = max(0, min(7, healthScore + change)) }
 
-    /// Extends all timeouts after the process was paused or the host was overloaded, because silence during that time proves nothing.
+    /// Extends all timeouts after this process was paused or overloaded. It could not hear other members then, so must not blame them.
     mutating func handleLocalPause(for lateness: Duration) {
         trace(.stoodStill(lateness))
         changeHealth(by: 1)
@@ -102,8 +102,9 @@ extension GossipMachine {
         crashVoteCooldowns.removeAll { _, until in until <= now }
     }
 
-    /// Emits `isolated` if more than half of the peers that were members a minute ago are now suspect or dead. Restarts, including this
-    /// peer's, are not counted. No event is emitted if new members made up for the losses, even if they later left gracefully.
+    /// Emits `isolated` if more than half of the peers that were members a minute ago are now suspect or dead. A member that was restarted
+    /// at the same address does not count as lost, and neither does this peer's own previous process. No event is emitted if enough new
+    /// members have joined to make up for the losses, even if those new members have since left gracefully.
     private mutating func detectIsolation() {
         // A leaving peer is no longer part of `placedCount`.
         let others = placedCount - (stage == .leaving ? 0 : 1)
@@ -132,9 +133,7 @@ extension GossipMachine {
     struct MemberCountSample: Sendable {
         /// The number of placed members, excluding this peer.
         var others: Int
-        /// The value of ``GossipMachine/deathCount``.
         var deaths: Int
-        /// The value of ``GossipMachine/leftCount``.
         var left: Int
     }
 }

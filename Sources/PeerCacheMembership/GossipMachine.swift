@@ -6,8 +6,12 @@ package import PeerCacheCore
 
 /// The state machine that tracks cluster membership, driven by the transport. It implements SWIM (Das, Gupta, Motivala, "SWIM: Scalable
 /// Weakly-consistent Infection-style Process Group Membership Protocol", 2002), with suspicion and local health from "Lifeguard" (Dadgar,
-/// Phillips, Currey, 2017), adapted to TCP. Packet loss appears as delay, so an unresponsive member is also redialled. A suspect is
-/// challenged before it is declared dead, and a refused connection is evidence of a crash. Membership.md lists all the rules.
+/// Phillips, Currey, 2017). Membership.md lists all the rules.
+///
+/// The protocol is adapted to TCP. Packet loss can stall a connection, so the machine also opens new connections to an unresponsive member.
+/// A refused connection counts as evidence of a crash. A suspect is pinged again (challenged) before it is declared dead.
+///
+/// A member is *placed* if it is `alive` or `suspect`, *present* if it is placed or `leaving`, and *departed* if it is `left` or `dead`.
 package struct GossipMachine: Sendable {
     let configuration: GossipConfiguration
     var random: SplitMix64
@@ -24,13 +28,13 @@ package struct GossipMachine: Sendable {
     var suspectCount = 0
     var departedCount = 0
     var presentCount: Int { members.count - departedCount }
-    /// The total number of placed members that have died.
+    /// The total number of members that were declared dead while they were placed.
     var deathCount = 0
-    /// The members that died in the last minute and have not returned, each with the value of `deathCount` at its death.
+    /// The members that died in the last minute and have not returned. The value is `deathCount` just after the member's death.
     var deaths = SortedMap<PeerID, Int>()
     /// The total number of placed members that left gracefully.
     var leftCount = 0
-    /// The present members by origin tag.
+    /// The IDs of the present members, keyed by origin tag (the low 32 bits of an ID). No two present members may share an origin tag.
     var originTags = SortedMap<UInt32, PeerID>()
     var version: UInt64 = 1
     /// The two checksums of the table (``MembershipView/digest``), which are updated incrementally.
@@ -38,7 +42,7 @@ package struct GossipMachine: Sendable {
     var secondDigest: UInt64 = 0
     /// The digest in the most recent `placementChanged` event.
     var announcedDigest: UInt64 = 0
-    /// Members that departed before this HLC reading are purged and not added again.
+    /// Members that departed before this hybrid logical clock (HLC) reading are purged from the table and are not added again.
     var departedCutoff: UInt64 = 0
 
     var links = SortedMap<PeerID, Link>()
@@ -54,7 +58,7 @@ package struct GossipMachine: Sendable {
     /// The order in which members are probed in the current round.
     var probeRound: [PeerID] = []
     var probeRoundIndex = 0
-    /// The members that this peer watches, and those that watch it. Maintained only in clusters larger than `fullMeshMax`.
+    /// The members that this peer watches for crashes, and the members that watch this peer. Only set in clusters above `fullMeshMax`.
     var watched: [PeerID] = []
     var watchingMe: [PeerID] = []
     var watchedVersion: UInt64 = 0
@@ -75,15 +79,15 @@ package struct GossipMachine: Sendable {
 
     var seeds = SortedMap<PeerAddress, Seed>()
     var foreignAddresses = SortedMap<PeerAddress, ForeignAddress>()
-    /// The addresses at which a dial reached this process, and when each may be dialled again. At most `ownAddressesMax` entries.
+    /// Addresses at which this peer reached itself, each with the time when it may be dialled again. At most `ownAddressesMax` entries.
     var ownAddresses = SortedMap<PeerAddress, Instant>()
     var hadContact: Bool { firstContactAt != nil }
     /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
-    /// When discovery first responded, even if only to say that the DNS names do not exist. A later lookup failure resets it.
+    /// When discovery first responded. A response that the DNS names do not exist counts too, but a later failed lookup discards it.
     var discoveryRespondedAt: Instant?
     var joinedAt = Instant.zero
-    /// On an observer, the time at which each known member was first missing from a summary.
+    /// Used only by observers. For each known member that is missing from other peers' table summaries, when it first went missing.
     var unlisted = SortedMap<PeerID, Instant>()
     var syncs: [SyncSession] = []
     var crashVotes = SortedMap<PeerID, CrashVote>()
@@ -104,7 +108,7 @@ package struct GossipMachine: Sendable {
     var generation: UInt64 = 0
     var slowRetryAt = Instant.zero
     var retries: UInt64 = 0
-    /// After this process was paused and may have missed updates, it waits until this time before declaring unresponsive members dead.
+    /// Unresponsive members are not declared dead before this time. It is set after a process pause, when updates may have been missed.
     var suspicionsResumeAt = Instant.zero
     var votingResumesAt = Instant.zero
     var firstContactAt: Instant?
@@ -113,7 +117,7 @@ package struct GossipMachine: Sendable {
     var historyAt: Instant?
     var lastMessageAt: Instant?
     var idleCheckAt: Instant?
-    /// The time since which every placement digest received has differed from the local one.
+    /// When other peers' placement digests started to differ from this peer's digest. A matching digest resets this to `nil`.
     var placementDiffersSince: Instant?
 
     // The state of the input being handled: its time, its effects, and the work to do before `handle` returns.
@@ -187,7 +191,7 @@ package struct GossipMachine: Sendable {
     }
 
     private mutating func finishInput() {
-        // A task can make more work due immediately, such as a dial for a message. This settles within two or three rounds.
+        // A step can create work that is due immediately. For example, sending a message may require a dial. Two or three passes suffice.
         for _ in 0..<Self.passesPerInput {
             runTimers()
             if stage == .stopped { return nextDeadline = nil }

@@ -9,7 +9,7 @@ package struct MemberUpdate: Hashable, Sendable {
     package var cause: DeathCause?
     /// See ``Member/since``.
     package var since: UInt64
-    /// The record's ``MemberRecord/hlc``. A receiver that has a record with the same value already knows the contents.
+    /// The record's ``MemberRecord/hlc``. If the receiver's copy of the record has the same value, that copy is up to date.
     package var recordTimestamp: UInt64
     /// For a suspicion, the origin tag of the peer that found the member unresponsive. Each additional accuser counts as a confirmation.
     package var accuser: UInt32
@@ -27,7 +27,6 @@ package struct MemberUpdate: Hashable, Sendable {
         record = withRecord ? member.record : nil
     }
 
-    /// An upper bound of the encoded size.
     package var encodedBytesBound: Int { 64 + (record?.encodedBytesBound ?? 0) }
 }
 
@@ -54,7 +53,8 @@ package struct Accusation: Hashable, Sendable {
     }
 }
 
-/// A 128-bit hash that starts a full sync. It covers the ID, incarnation and status class of all members not purged by the cutoff.
+/// A 128-bit hash of the member table. A peer sends it to start a full sync, in which two peers find and repair the differences between
+/// their tables. The hash covers each member's ID and incarnation, and whether the member is placed, leaving or departed.
 package struct TableDigest: Hashable, Sendable {
     package var low: UInt64
     package var high: UInt64
@@ -86,8 +86,8 @@ package struct TableSummary: Hashable, Sendable {
     package var through: PeerID
     /// The entries in strictly ascending ID order. The decoder rejects any other order.
     package var entries: [Entry]
-    /// `true` if the summary lists the whole range, so that the receiver must reply with the entries that the sender lacks. `false` if the
-    /// summary is that reply.
+    /// `true` if the summary lists every member that the sender knows in the range. The receiver then replies with the entries that the
+    /// sender lacks, in a summary for which this is `false`.
     package var isComplete: Bool
     /// Members that departed before this HLC reading are excluded.
     package var cutoff: UInt64
@@ -106,11 +106,10 @@ package enum GossipMessage: Hashable, Sendable {
     /// A probe, which expects an `ack` on the same connection. A ping that reports the receiver as suspect or dead is called a challenge.
     case ping(sequence: UInt64, placement: UInt64, updates: [MemberUpdate])
     case ack(sequence: UInt64, placement: UInt64, updates: [MemberUpdate])
-    /// Reports that the target of a `relay` has not responded to the sender yet.
+    /// A response to `relay`, which reports that the target has not answered the relayed ping yet.
     case nack(sequence: UInt64, updates: [MemberUpdate])
     /// Asks the receiver to ping the target and forward its response.
     case relay(sequence: UInt64, target: PeerID, updates: [MemberUpdate])
-    /// Spreads membership updates.
     case updates(placement: UInt64, [MemberUpdate])
     case accusation(Accusation)
     /// Starts a full sync. If the tables differ, the receiver responds with `summary` or `ranges`.

@@ -9,14 +9,13 @@ extension GossipMachine {
             var id: ConnectionID
             /// When the last frame arrived, or when the handshake finished if none has.
             var lastReceivedAt: Instant
-            /// When the first ping since the last received frame was sent.
+            /// When the oldest unanswered ping was sent. Any frame that arrives on this connection counts as an answer.
             var unansweredPingAt: Instant?
         }
         /// The open connections, oldest first. There are at most `Link.openMax`.
         var open: [Connection] = []
         /// The time of the last frame or handshake on any connection. Initially, the time at which the member became known.
         var lastReceivedAt: Instant
-        /// The time of the next dial, if one is scheduled.
         var dialAt: Instant?
         /// The number of dials in flight to the member, for any purpose.
         var dials = 0
@@ -28,7 +27,8 @@ extension GossipMachine {
         var suspicion: Suspicion?
         /// When the member was last told that it has been declared dead.
         var deathReportSentAt: Instant?
-        /// The member's death report, kept for resending after it returns in case it missed the report. Cleared at its next incarnation.
+        /// The report that declared the member dead. The member has since returned, but may never have seen the report, so this peer keeps
+        /// resending it until the member raises its incarnation again.
         var deathReport: MemberUpdate?
         /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
@@ -45,28 +45,27 @@ extension GossipMachine {
         enum Phase: Sendable {
             /// The timeout is running, and the member may refute.
             case running
-            /// The final challenges are being sent. `deathReport` is another peer's death report, or `nil` if this peer is deciding.
+            /// The final challenges are being sent. `deathReport` is set if another peer has already declared the member dead.
             case verifying(deathReport: Member?)
         }
         var phase = Phase.running
         var incarnation: UInt32
         var startedAt: Instant
-        /// The origin tags of the peers that found the member unresponsive, in order of arrival. At most `confirmations` + 1.
+        /// The origin tags of the peers that found the member unresponsive: the first accuser, then up to `confirmations` others.
         var accusers: [UInt32] = []
         /// The bounds of the timeout. Both are zero if the suspicion starts with the final challenges.
         var minTimeout = Duration.zero
         var maxTimeout = Duration.zero
-        /// Distinguishes this suspicion's timers from those of an earlier suspicion or phase.
+        /// Each timer carries this number, so that timers left over from an earlier suspicion or phase can be recognized and ignored.
         var generation: UInt64 = 0
         /// The sequence number of the challenges.
         var sequence: UInt64 = 0
-        /// The death report from a full sync that caused the suspicion. Challenges include the report, so that the member can refute it.
+        /// Set if the suspicion began because a full sync listed the member as dead. Challenges carry this report for the member to refute.
         var deathReport: Member?
         /// Another peer that responded at the member's address. Unless the member responds too, it is declared dead with cause `replaced`.
         var successor: PeerID?
-        /// The number of challenges sent while the timeout is running. Only a peer that suspects the member itself sends them.
+        /// The number of challenges sent while the timeout is running. A peer that only heard of the suspicion by gossip sends none.
         var periodicChallenges = 0
-        /// The number of final challenges sent.
         var finalChallenges = 0
 
         /// Whether this peer, or the peer that reported the member dead, found a different peer responding at the member's address.
@@ -127,12 +126,13 @@ extension GossipMachine {
     struct Seed: Sendable {
         var dialAt: Instant
         var backoff: Duration
-        /// The dial order. It is a hash of this peer's ID and the address, so that peers that start together dial different seeds.
+        /// The address's position in the dial order. It is a hash of this peer's ID and the address, so that peers that start together do
+        /// not all dial the same address first.
         var rank: UInt64
         var isDialling = false
         /// Whether at least one dial to the address has finished.
         var isTried = false
-        /// The last peer that responded at this address. Comparing addresses is not enough, because discovery may return host names.
+        /// The last peer that responded at this address. It ties the address to a member even if discovery returned a host name.
         var lastResponder: PeerID?
         /// Whether the address belongs to a present member or to this peer. Derived from the table.
         var isKnown = false

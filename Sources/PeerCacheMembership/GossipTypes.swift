@@ -48,7 +48,6 @@ package enum Goodbye: UInt8, Hashable, Sendable {
 
 /// A membership change for the application, the placement and the logs. The transport delivers events in order, outside all locks.
 package enum MembershipEvent: Hashable, Sendable {
-    /// A member was added to the table.
     case joined(MemberRecord)
     /// A dead member refuted its death with a higher incarnation.
     case returned(MemberRecord)
@@ -58,7 +57,7 @@ package enum MembershipEvent: Hashable, Sendable {
     case suspected(PeerID)
     /// A member refuted a suspicion.
     case refuted(PeerID)
-    /// A member was removed from the placement, but still responds during its handoff.
+    /// A member is shutting down. It has been removed from the placement, but keeps responding while it hands off its data.
     case leaving(PeerID)
     case left(PeerID)
     case dead(PeerID, cause: DeathCause)
@@ -66,7 +65,7 @@ package enum MembershipEvent: Hashable, Sendable {
     case placementChanged(digest: UInt64)
     /// Other peers cannot reach this peer's advertised address. Emitted at most once per 10 minutes.
     case addressUnreachable(PeerAddress)
-    /// Two members respond at one address, because of a proxy or a wrong record. Both stay. Emitted at most once per 10 minutes.
+    /// Two members respond at one address, because of a proxy or a wrong record. Both remain members. Emitted at most once per 10 minutes.
     case addressConflict(PeerID, PeerID)
     /// More than half of the peers that were members a minute ago are suspect or dead, so this peer may be partitioned from the cluster.
     case isolated
@@ -87,7 +86,7 @@ package enum MembershipEvent: Hashable, Sendable {
 package enum GossipTrace: Hashable, Sendable {
     /// An invalid record was rejected.
     case recordRefused(PeerID, RecordProblem)
-    /// A record was rejected because the low 32 bits of `id` match those of the present member `holder`.
+    /// The record of `id` was rejected because the present member `holder` has the same origin tag (the low 32 bits of an ID).
     case originTagTaken(id: PeerID, holder: PeerID)
     /// A member was not added because the table already has `membersMax` entries.
     case tableFull(PeerID)
@@ -95,7 +94,7 @@ package enum GossipTrace: Hashable, Sendable {
     case messageTooLarge(from: PeerID, members: Int)
     /// Discovery returned more than `candidatesMax` addresses, and this many were dropped.
     case candidatesDropped(Int)
-    /// Another peer reported the member as dead, but the member sent a frame recently, so it is being challenged first.
+    /// Another peer reported the member as dead. The member recently sent a frame, so this peer pings it before accepting the report.
     case verdictChallenged(PeerID, by: PeerID)
     /// This process was paused for this long, and its timeouts were extended.
     case stoodStill(Duration)
@@ -103,9 +102,7 @@ package enum GossipTrace: Hashable, Sendable {
     case probeFailed(PeerID)
     /// A suspicion ended because the member responded to this peer.
     case suspicionLifted(PeerID)
-    /// A crash vote on the member was opened.
     case caseOpened(PeerID)
-    /// This peer voted that the member has crashed.
     case voted(PeerID)
     /// A crash was confirmed by the votes of the peers with these origin tags.
     case crashProven(PeerID, by: [UInt32])
@@ -123,7 +120,7 @@ extension GossipMachine {
         case connection(ConnectionID, ConnectionOutcome)
         /// A request from an observer (``GossipMachine/isAllowedFromObserver(_:)``). The machine does not track observers' connections.
         case observer(PeerID, GossipMessage, on: ConnectionID)
-        /// The peer at this address has a skewed clock, as seen in a frame on an open connection or in a rejected inbound handshake.
+        /// The peer at this address has a skewed clock. The transport noticed this in a received frame or in an inbound handshake.
         case clockSkew(PeerAddress)
         /// The result of ``Effect/resolve``, in any order and possibly with duplicates. An empty result keeps the previous addresses.
         case discovered([PeerAddress], failed: Bool)
@@ -146,7 +143,7 @@ extension GossipMachine {
         case update(metadata: [UInt8]?, weight: UInt16?)
         /// Replaces the advertised address, which was only a guess when the peer started.
         case advertise(PeerAddress)
-        /// Starts a full sync with this member after a `notOwner` response. Limited to once per 200 ms for each member.
+        /// Compares member tables with this member, which has just responded `notOwner`. Limited to once per 200 ms for each member.
         case sync(with: PeerID)
         /// Connects to this member because a request is waiting for it.
         case connect(to: PeerID)
@@ -159,10 +156,10 @@ extension GossipMachine {
         case established(MemberRecord)
         /// The dial was reset, or was accepted and then closed before the handshake finished.
         case refused
-        /// The handshake was rejected.
         case foreign(ForeignReason)
         case resetByPeer
-        /// The peer closed with this goodbye, or without one if `nil`. A `protocolError` goodbye is reported whichever side sent it.
+        /// The remote peer closed the connection with this goodbye, or without a goodbye if `nil`. This case also reports a `protocolError`
+        /// goodbye that the local peer sent.
         case closedByPeer(Goodbye?)
         /// The dial timeout or the TCP user timeout expired, there is no route, or a local error such as a lack of descriptors occurred.
         case timedOut
@@ -170,10 +167,10 @@ extension GossipMachine {
 
     /// An action for the transport to execute. Effects must be executed in order.
     package enum Effect: Hashable, Sendable {
-        /// Connect and complete the handshake within `limit`. If a peer of this cluster other than `expecting` responds, still report
-        /// `established` with that peer's record.
+        /// Connect and complete the handshake within `limit`. If a peer of this cluster responds but is not the peer in `expecting`, still
+        /// report `established`, with the record of the peer that responded.
         case dial(ConnectionID, PeerAddress, expecting: PeerID?, limit: Duration)
-        /// Send a message, which may be lost, delayed or duplicated. If `on` is `nil`, use any open connection or the next one dialled.
+        /// Send a message, which may be lost, delayed or duplicated. If `on` is `nil`, use any open connection or the next one to open.
         case send(GossipMessage, to: PeerID, on: ConnectionID?)
         /// Flush the pending messages, drain the requests in flight, and then close the connection with this goodbye.
         case close(ConnectionID, Goodbye)

@@ -24,8 +24,8 @@ package struct MemberRecord: Hashable, Sendable {
     package static let hashedSecretKeysVersion: UInt16 = 2
     /// The first protocol version with 64-bit tags and the `removeTags` request.
     package static let exactTagsVersion: UInt16 = 3
-    /// The HLC reading at which the peer last changed the record's contents. A refutation does not change it, so two records with the same
-    /// reading differ at most in their incarnation.
+    /// The hybrid logical clock (HLC) reading at which the peer last changed this record's contents. Refuting a suspicion does not change
+    /// the reading, so two records with the same `hlc` can differ only in their incarnation.
     package var hlc: UInt64 = 0
     /// The HLC reading at which the peer started with this ID, or 0 if unknown.
     package var started: UInt64 = 0
@@ -63,8 +63,8 @@ package struct Member: Hashable, Sendable {
     package var status: MemberStatus
     /// The cause of death, which is set if and only if `status` is `dead`.
     package var cause: DeathCause?
-    /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. It is gossiped with the entry, so that
-    /// all peers purge the member at the same full hour, 24 hours later.
+    /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. Gossip includes this time, so that all
+    /// peers purge the member together, on the first full hour after it has been gone for 24 hours.
     package var since: UInt64
 
     package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {
@@ -76,7 +76,7 @@ package struct Member: Hashable, Sendable {
 }
 
 extension Collection<Member> {
-    /// The members, except those whose address now belongs to another live member, as happens after a restart with a new ID. O(members).
+    /// The members, except any whose address now belongs to another live member, for example after a restart with a new ID. O(members).
     package var withoutSuccessor: [Member] {
         var liveMemberByAddress: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
         for member in self where member.status == .alive { liveMemberByAddress[member.record.address] = member.record.id }

@@ -8,8 +8,8 @@ package struct MembershipView: Hashable, Sendable {
     package let members: [Member]
     /// A local counter that increases with each change to the table. It cannot be compared between peers.
     package let version: UInt64
-    /// A 64-bit hash of every member's ID, incarnation and status class, which identifies the placement built from this table. Peers with
-    /// equal tables have equal digests, regardless of the order in which they received the updates.
+    /// A 64-bit hash of the table, which identifies the placement built from it. The hash is the sum of every member's `digestPart`, so
+    /// peers with equal tables have equal digests, regardless of the order in which they received the updates.
     package let digest: UInt64
 
     package init(me: PeerID, members: [Member], version: UInt64, digest: UInt64) {
@@ -30,10 +30,11 @@ package struct MembershipView: Hashable, Sendable {
 }
 
 extension Member {
-    /// The member's term in ``MembershipView/digest``: XXH3-64 of its ID (high, low), incarnation and class (0 placed, 1 leaving, 2 gone).
+    /// This member's contribution to ``MembershipView/digest``. It is the XXH3-64 hash of the ID (high word first), the incarnation and the
+    /// status, where the status is reduced to 0 for placed, 1 for leaving and 2 for departed.
     package var digestPart: UInt64 { hash(seed: 0) }
 
-    /// The member's term in a second checksum, which lets a full sync compare tables by 128 bits.
+    /// This member's contribution to a second checksum. A full sync compares both checksums, which gives it a 128-bit hash.
     package var secondDigestPart: UInt64 { hash(seed: 0x9E37_79B9_7F4A_7C15) }
 
     private func hash(seed: UInt64) -> UInt64 {

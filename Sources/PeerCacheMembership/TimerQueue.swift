@@ -2,7 +2,7 @@ internal import HeapModule
 
 /// The gossip machine's timers, ordered by deadline and then by the order in which they were added.
 ///
-/// Timers cannot be cancelled. Instead, a task carries a generation, which shows whether it is still current when it fires.
+/// Timers cannot be cancelled. Instead, a task carries a generation number, and the machine ignores the task if that number is outdated.
 struct TimerQueue<Task: Sendable>: Sendable {
     private struct Timer: Comparable, Sendable {
         var deadline: Int64
@@ -16,7 +16,6 @@ struct TimerQueue<Task: Sendable>: Sendable {
     private var heap = Heap<Timer>()
     private var lastOrder: UInt64 = 0
 
-    /// The deadline of the next timer.
     var earliest: Int64? { heap.min?.deadline }
 
     mutating func add(_ task: Task, at deadline: Int64) {
@@ -24,13 +23,11 @@ struct TimerQueue<Task: Sendable>: Sendable {
         heap.insert(Timer(deadline: deadline, order: lastOrder, task: task))
     }
 
-    /// Removes and returns the next task if it is due.
     mutating func popDue(at now: Int64) -> Task? {
         guard let earliest, earliest <= now else { return nil }
         return heap.popMin()?.task
     }
 
-    /// Postpones every timer by the same amount.
     mutating func delayAll(by nanoseconds: Int64) {
         heap = Heap(
             heap.unordered.map { timer in

@@ -1,12 +1,14 @@
 internal import PeerCacheCore
 
-/// Chooses the watchers that vote on a member's crash. They are its successors in ID order, so a join or death changes few watchers.
+/// Chooses each member's watchers, which are the peers that stay connected to the member and vote on whether it has crashed. The watchers
+/// are the members that follow it in ID order, so a join or a death changes only a few members' watchers.
 enum WatchSets {
-    /// The number of a member's successors in ID order that are considered when spreading its watchers over hosts and zones.
+    /// How far past a member in ID order to search for watchers on different hosts and in different zones.
     static let window = 64
 
-    /// Returns the indices of up to `count` watchers of the member at `index` in an ID-ordered list, nearest first. In a small cluster, all
-    /// other members are watchers. At most half share a host or zone, unless `window` leaves too few alternatives. O(window).
+    /// Returns the indices of up to `count` watchers for `members[index]`, nearest first. `members` must be in ID order. O(window).
+    /// In a small cluster, all other members are watchers. Otherwise, at most half of the watchers share a host or zone, as long as the
+    /// next `window` members offer enough alternatives.
     static func watchers(of index: Int, among members: [MemberRecord], count: Int) -> [Int] {
         let others = members.count - 1
         guard others > count else { return (1..<max(1, members.count)).map { (index + $0) % members.count } }
@@ -25,7 +27,6 @@ enum WatchSets {
 }
 
 extension GossipMachine {
-    /// The records of the placed members, in ID order.
     private var placedRecords: [MemberRecord] { members.values.compactMap { $0.status.isPlaced ? $0.record : nil } }
 
     /// Returns the members that may vote on the crash of `peer`, which does not have to be placed. O(members).
