@@ -19,7 +19,7 @@ package struct AddressResolutionError: Error, Sendable, CustomStringConvertible 
     package let isNameUnknown: Bool
     package var description: String { "cannot resolve \"\(host)\": \(reason)" }
 
-    /// The addresses of the other names in the same lookup that were resolved.
+    /// The addresses that the same lookup did find for its other names.
     package var found: [PeerAddress] = []
 
     package init(host: String, reason: String, isNameUnknown: Bool) {
@@ -39,7 +39,6 @@ package enum AddressResolver {
     /// The timeout for one resolution, including a service's SRV records and all their targets.
     package static let lookupTimeout = Duration.seconds(5)
     private static let servicesMax = 1024
-    /// The pool size limits the number of concurrent lookups. Further lookups are queued.
     private static let threads = {
         let threads = NIOThreadPool(numberOfThreads: 8)
         threads.start()
@@ -84,7 +83,8 @@ package enum AddressResolver {
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
-    /// Runs blocking work for each input whose result is not `known`. Returns the results in order, with `nil` for any that timed out.
+    /// Runs the blocking `work` for each input on the thread pool, unless `known` already supplies the result. Returns the results in input
+    /// order, with `nil` for any that timed out.
     private static func runConcurrently<Input: Sendable, Output: Sendable>(
         _ inputs: [Input], until deadline: ContinuousClock.Instant, known: (Input) -> Output? = { _ in nil },
         _ work: @escaping @Sendable (Input) throws -> Output

@@ -8,7 +8,8 @@ package final class ConnectionDirectory: Sendable {
         /// Each peer's connections, preferred first. There are briefly two if both sides dialled. Observers are excluded, so that a request
         /// for a member never reaches an observer with the same ID.
         var byPeer: [PeerID: [PeerConnection]] = [:]
-        /// Each peer's preferred connection, sorted by peer ID. It serves broadcasts, and is faster to search than a hash table if small.
+        /// Each peer's preferred connection, sorted by peer ID. Broadcasts iterate over this array. Lookups use it too, because searching a
+        /// small array is faster than a hash table lookup.
         var all: [PeerConnection] = []
         /// The peer IDs of the connections in `all`.
         var peers: [PeerID] = []
@@ -55,7 +56,6 @@ package final class ConnectionDirectory: Sendable {
     /// The number of unencrypted connections, including those of observers. O(connections).
     package var plainCount: Int { state.withLock { $0.byID.values.count { $0.isPlain } } }
 
-    /// The number of observer connections. O(connections).
     package var observerCount: Int { state.withLock { $0.byID.values.count { $0.role == .observer } } }
 
     func add(_ connection: PeerConnection) {
@@ -78,7 +78,7 @@ package final class ConnectionDirectory: Sendable {
 
     func remove(_ connection: PeerConnection) {
         state.withLock { state in
-            // Check the identity, because IDs are reused when this process restarts its transport with a new peer ID.
+            // Compare the objects, not just the IDs. Connection IDs are reused when this process restarts its transport with a new peer ID.
             if state.byID[connection.id] === connection { state.byID[connection.id] = nil }
             Self.remove(connection, from: &state)
         }

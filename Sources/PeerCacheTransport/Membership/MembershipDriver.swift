@@ -30,7 +30,7 @@ final class MembershipDriver: Sendable {
         }
     }
 
-    /// Starts the search for other members. Returns once it has started, or if the loop has been shut down.
+    /// Starts the search for other members. Returns once the search has started, or without starting it if the event loop has shut down.
     func join() async { _ = await loop.perform { self.step(.command(.join)) } }
 
     /// Stops the machine, announcing `left` if `isLeaving` is set. No events follow. Returns `false` if the loop has been shut down.
