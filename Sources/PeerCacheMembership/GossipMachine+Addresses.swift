@@ -29,8 +29,8 @@ extension GossipMachine {
 
     // MARK: Address reuse
 
-    /// Called when `peer` has responded at `address`. Any other member with that address is pinged, and is declared dead unless it responds
-    /// too.
+    /// Called when `peer` has responded at `address`, which suggests that `peer` has replaced any other member with that address. Each such
+    /// member is pinged, and is declared dead if it does not respond.
     mutating func challengeOtherMembers(_ peer: PeerID, at address: PeerAddress) {
         if configuration.isObserver { return }
         for member in members.values where member.record.address == address && member.status.isPresent {

@@ -145,8 +145,7 @@ extension GossipMachine {
         probeRound.insert(peer, at: probeRoundIndex)
     }
 
-    /// Closes extra connections to `peer`. If `replacesStuck` is set, the stuck connections are closed first, because `newest` replaces
-    /// them.
+    /// Closes extra connections to `peer`. If `replacesStuck` is set, stuck connections are closed first, because `newest` replaces them.
     ///
     /// Both ends must keep the same connection, so both choose the oldest one that was dialled by the peer with the lower ID. If that peer
     /// dialled none, they choose the oldest overall. Each end then closes only the duplicates that it dialled itself.
