@@ -22,7 +22,7 @@ struct BroadcastQueue: Sendable {
 
     var isEmpty: Bool { items.isEmpty }
 
-    /// Replaces the member's queued update. If the old update carried the member's record, so does the new one, because peers may lack it.
+    /// Replaces the member's queued update. If the old update included the record, the new one does too, because peers may still need it.
     mutating func add(_ update: MemberUpdate, record: MemberRecord) {
         var item = Item(update: update)
         if let old = items[update.id] {

@@ -24,7 +24,8 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var indirectProbeCount = 3
     /// How long a member that relays an indirect probe waits for the target's response before it sends a `nack`.
     package var nackAfter: Duration = .milliseconds(500)
-    /// From `indirectProbeOffset` on, a probe also opens new connections to its target: at this interval, and at most this many (0...16).
+    /// The interval between a probe's new connections to its target, and their maximum number (0...16). The first connection is opened at
+    /// `indirectProbeOffset`.
     package var freshDialEvery: Duration = .milliseconds(100)
     package var freshDialsMax = 7
 
@@ -112,11 +113,11 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// The maximum number of discovered addresses to keep, 1...65,536.
     package var candidatesMax = 4_096
     /// The intervals between discovery lookups, with 10 % jitter. `resolveEveryAlone` applies until this peer first contacts a member.
-    /// After that, `resolveEveryPartial` applies if some discovered addresses belong to no member, and `resolveEvery` applies otherwise.
+    /// After that, the interval is `resolveEvery`, or `resolveEveryPartial` while any discovered address belongs to no known member.
     package var resolveEveryAlone: Duration = .seconds(5)
     package var resolveEveryPartial: Duration = .seconds(15)
     package var resolveEvery: Duration = .seconds(60)
-    /// Whether discovery is expected to list this peer's own address once it has caught up with newly started peers.
+    /// Whether discovery should eventually list this peer's own address. If so, a result without that address may be stale.
     package var expectsOwnAddressInDiscovery = false
     /// How long a peer searches for others before it assumes that there are none, even if some discovered addresses are still untried.
     package var searchTimeout: Duration = .seconds(10)

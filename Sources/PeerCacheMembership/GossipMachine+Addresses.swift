@@ -29,8 +29,8 @@ extension GossipMachine {
 
     // MARK: Address reuse
 
-    /// Called when `peer` has responded at `address`, which suggests that `peer` has replaced any other member with that address. Each such
-    /// member is pinged, and is declared dead if it does not respond.
+    /// Called when `peer` has responded at `address`. Any other member that advertises this address has probably been replaced by `peer`,
+    /// so that member is pinged, and is declared dead if it does not respond.
     mutating func challengeOtherMembers(_ peer: PeerID, at address: PeerAddress) {
         if configuration.isObserver { return }
         for member in members.values where member.record.address == address && member.status.isPresent {
@@ -40,8 +40,8 @@ extension GossipMachine {
         }
     }
 
-    /// Dials any other member that advertises the same address as `peer`, to find out which of them really responds there. `peer` may have
-    /// replaced that member, but an advertised address alone does not prove it.
+    /// Dials any other member that advertises the same address as `peer`, to find out which process really listens there. The advertised
+    /// address alone does not prove that `peer` has replaced the other member.
     mutating func verifyAddressOwners(_ address: PeerAddress, _ peer: PeerID) {
         for member in members.values where member.record.address == address && member.status.isPresent {
             if member.record.id != peer, member.record.id != me.id { dialAdditional(member.record.id) }
@@ -76,8 +76,8 @@ extension GossipMachine {
     // MARK: Dead members
 
     /// Dials a random dead member. This is the only way to heal a partition whose sides have declared each other dead. O(members).
-    /// Most partitions are short, so retries slow down over time. They run every second just after a death, then at `retryEvery`, and at
-    /// `retryEverySlow` once the member has been dead for 10 minutes.
+    /// Most partitions are short, so retries slow down over time. Just after a death, they run every second. The interval then rises to
+    /// `retryEvery`, and to `retryEverySlow` after the member has been dead for 10 minutes.
     mutating func retryDeadMember() {
         let includesOld = slowRetryAt <= now
         if includesOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
@@ -94,7 +94,7 @@ extension GossipMachine {
             if age < Self.recentDeathWindow { recent.append(member) }
         }
         retryAt = now + random.jittered(recent.isEmpty ? configuration.retryEvery : retryEveryRecent)
-        // Every other retry chooses among all dead members, so that a steady stream of new deaths does not starve the older ones.
+        // Recently dead members are preferred. Every second retry chooses among all dead members, so that older deaths are not starved.
         retries &+= 1
         if recent.isEmpty || retries.isMultiple(of: 2) { recent = dead }
         guard dials.count < configuration.dialsMax, let member = recent.randomElement(using: &random) else { return }

@@ -16,8 +16,8 @@ package enum BootstrapStatus: Hashable, Sendable {
 }
 
 extension GossipMachine {
-    /// Why this peer cannot yet assume that it is alone, or `nil` if it can or if it knows other members. The result is only meaningful if
-    /// discovery is configured. O(members + addresses).
+    /// The reason why this peer cannot yet assume that it is alone. `nil` if this peer knows other members or has established that there
+    /// are none. The result is only meaningful if discovery is configured. O(members + addresses).
     package var bootstrapStatus: BootstrapStatus? {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
         for (address, entry) in foreignAddresses where seeds.contains(address) && isRejectionRecent(entry) {
@@ -53,8 +53,8 @@ extension GossipMachine {
         return mayBeUnlisted && now - since < configuration.staleDiscoveryTimeout
     }
 
-    /// Whether the discovery result may predate this peer's start, because name servers cache responses, even "no such name". If the result
-    /// lists this peer's host, it was produced after this peer started, so it also lists all peers that started earlier.
+    /// Whether the discovery result may be older than this peer, because name servers cache responses, even "no such name". A result that
+    /// lists this peer's host is recent enough to include every peer that started before this one.
     private var mayBeUnlisted: Bool {
         if !hasDiscovered { return true }
         return configuration.expectsOwnAddressInDiscovery

@@ -40,7 +40,7 @@ extension GossipMachine {
         let isFirst = add(id, of: peer)
         if !hadContact { firstContactAt = now }
         sendInitialMessages(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
-        // Two different records with the same incarnation mean that two processes have used this ID. Show the peer the other record.
+        // If the peer's record differs from the stored one at the same incarnation, two processes have used its ID. Send the stored record.
         if member.record.incarnation == record.incarnation, !member.record.hasSameContents(as: record) || member.record.hlc != record.hlc {
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
         }
@@ -65,7 +65,7 @@ extension GossipMachine {
     }
 
     /// Sends the messages that were waiting for a connection. If this peer dialled, the handshake also proves that the member was alive at
-    /// `dialledAt`. An inbound handshake is no such proof, because the member may have died since it sent its handshake messages.
+    /// `dialledAt`. An inbound handshake proves nothing, because the member may have died after sending its handshake messages.
     private mutating func sendInitialMessages(_ member: Member, on id: ConnectionID, isFirst: Bool, dialledAt: Instant?) {
         let peer = member.record.id
         noteContact(with: peer)
@@ -112,8 +112,8 @@ extension GossipMachine {
         if link.open.isEmpty, crashVotes[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
     }
 
-    /// Handles the end of a connection that this peer closed. The remote peer may have closed it at the same moment with a `leaving`
-    /// goodbye, in which case that peer is still marked as `left`.
+    /// Handles the end of a connection that this peer closed. If the remote peer sent a `leaving` goodbye at the same moment, the goodbye
+    /// still counts, and the remote peer is marked as `left`.
     private mutating func handleLocalClose(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         guard case .closedByPeer(.leaving) = outcome, let peer = recentlyClosed.last(where: { $0.id == id })?.peer,
             let member = members[peer],
@@ -147,8 +147,8 @@ extension GossipMachine {
 
     /// Closes extra connections to `peer`. If `replacesStuck` is set, stuck connections are closed first, because `newest` replaces them.
     ///
-    /// Both ends must keep the same connection, so both choose the oldest one that was dialled by the peer with the lower ID. If that peer
-    /// dialled none, they choose the oldest overall. Each end then closes only the duplicates that it dialled itself.
+    /// Both ends must keep the same connection, so they apply the same rule. They prefer connections that the peer with the lower ID
+    /// dialled, and among those they keep the oldest. Each end then closes only the duplicates that it dialled itself.
     private mutating func closeDuplicates(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
         var retained: [Link.Connection] = []

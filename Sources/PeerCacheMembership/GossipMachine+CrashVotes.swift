@@ -9,7 +9,7 @@ extension GossipMachine {
         var incarnation: UInt32
         var openedAt: Instant
         var generation: UInt64
-        /// The sequence number of this vote's pings. This peer pings the accused member, and three others to check its own connectivity.
+        /// The sequence number of this vote's pings. They go to the accused member, and to three others to test this peer's own network.
         var sequence: UInt64
         /// Whether this peer is one of the member's watchers, which must dial it and may vote.
         var isWatcher: Bool
@@ -17,7 +17,7 @@ extension GossipMachine {
         var rejections = 0
         /// Whether this peer has sent or received an accusation in this crash vote.
         var isAnnounced = false
-        /// Up to two other members that sent a frame since the vote opened. They show that this peer is not cut off, so it may vote.
+        /// Up to two other members that sent a frame after the vote opened. This peer needs them as proof that it is not cut off itself.
         var received: [PeerID] = []
         /// The time of each voter's latest vote.
         var votes = SortedMap<PeerID, Instant>()
@@ -149,7 +149,7 @@ extension GossipMachine {
         count(votesAbout: peer)
     }
 
-    /// Declares the member crashed if a majority of its watchers have voted, not counting watchers that are suspected themselves. In a
+    /// Declares the member crashed if a majority of its watchers have voted. Watchers that are themselves suspected do not count. In a
     /// cluster of more than two members, at least two votes are required.
     private mutating func count(votesAbout peer: PeerID) {
         guard let current = crashVotes[peer], let member = members[peer] else { return }
@@ -189,8 +189,8 @@ extension GossipMachine {
         if let current = crashVotes[peer], current.generation == generation { closeCrashVote(peer) }
     }
 
-    /// Called after this process was paused. Each crash vote keeps at most one earlier rejected dial, and the pause does not count towards
-    /// `rejectionSpan`. Otherwise, rejections from before and after the pause could add up to a vote.
+    /// Called after this process was paused. Prevents rejected dials from before and after the pause from adding up to a vote. Each crash
+    /// vote's rejection count is reduced to at most one, and the pause does not count towards `rejectionSpan`.
     mutating func delayCrashVotes(by lateness: Duration) {
         crashVotes.updateAll { _, current in
             current.rejections = min(current.rejections, 1)

@@ -53,8 +53,8 @@ extension GossipMachine {
         startDial(to: member.record.address, .additional(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
-    /// Returns `false` if a recent dial to the address reached this same process, or a peer with a skewed clock. This peer's own advertised
-    /// address is not ruled out in advance, because that address may be wrong and really belong to another peer.
+    /// Returns `false` if a recent dial to the address reached this process itself or reached a peer with a skewed clock. Dialling this
+    /// peer's own advertised address is allowed, because the address may be wrong and really belong to another peer.
     func canDial(_ address: PeerAddress) -> Bool {
         (ownAddresses[address].map { $0 <= now } ?? true) && clockSkewCooldownEnd(of: address) == nil
     }

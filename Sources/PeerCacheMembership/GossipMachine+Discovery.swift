@@ -20,7 +20,7 @@ extension GossipMachine {
         if !failed { hasDiscovered = true }
         if !hasDiscovered { discoveryRespondedAt = nil } else if discoveryRespondedAt == nil { discoveryRespondedAt = now }
         updateSeeds(at: addresses)
-        // `bootstrapStatus` is not usable here, because it hides `.unlisted` behind `.searching` while addresses are still being tried.
+        // Do not use `bootstrapStatus` here, because it returns `.searching` instead of `.unlisted` while addresses are still being tried.
         let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchTimeout
         if retriesSoon {
             resolveAt = resolveAt.map { min($0, now + random.jittered(Self.resolveEverySearching)) }
@@ -70,8 +70,8 @@ extension GossipMachine {
         }
     }
 
-    /// Handles a dial that reached this same process. Any other member that advertises the address may be gone, so it is challenged. This
-    /// peer stops dialling the address, but only for a while, because a proxy may route the address elsewhere next time.
+    /// Handles a dial that reached this process itself. Any other member that advertises the address may be gone, so that member is
+    /// challenged. This peer stops dialling the address only temporarily, because a proxy may route the next dial to another process.
     mutating func handleSelfDial(at address: PeerAddress) {
         if !ownAddresses.contains(address), ownAddresses.count >= Self.ownAddressesMax, let first = ownAddresses.values.min() {
             ownAddresses.removeAll { _, until in until <= first }
@@ -133,8 +133,8 @@ extension GossipMachine {
         handleForeignAddress(at: member.record.address, .clock)
     }
 
-    /// Returns when an address that was rejected for clock skew may be dialled again, or `nil` if it may be dialled now. Dials are
-    /// suspended because their handshakes would fail. Other rejections do not suspend dials, because crash votes need some as evidence.
+    /// Returns when an address that was rejected for clock skew may be dialled again, or `nil` if it may be dialled now. Until then, a
+    /// handshake would only fail again. Only clock skew suspends dials, because crash votes rely on other kinds of rejection as evidence.
     func clockSkewCooldownEnd(of address: PeerAddress) -> Instant? {
         guard let entry = foreignAddresses[address], entry.reason == .clock, entry.retryAt > now else { return nil }
         return entry.retryAt

@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
 extension Member {
-    /// Decides which status wins if two entries have the same incarnation. `leaving` outranks `suspect`, because suspects hold slots, so a
-    /// suspicion would otherwise put a leaving peer back into the placement.
+    /// Decides which status wins if two entries have the same incarnation. `leaving` must outrank `suspect`. A suspected member holds
+    /// slots, so a suspicion would otherwise put a leaving member back into the placement.
     private var rank: Int {
         switch status {
         case .alive: 0
@@ -45,7 +45,7 @@ extension MemberRecord {
 extension GossipMachine {
     private static let fetchesPerMessage = 64
 
-    /// Where a member entry came from. This decides whether the entry is verified before it is applied, and whether it is gossiped on.
+    /// Where a member entry came from. The source decides whether this peer verifies the entry first, and whether it gossips the entry.
     enum Source {
         /// This peer observed it directly.
         case firstHand
@@ -129,7 +129,7 @@ extension GossipMachine {
         adopt(result, over: local, source)
     }
 
-    /// Lets a member refute a death that a full sync reported, because the report may be left over from a partition that has since healed.
+    /// Handles a death reported by a full sync. The member gets a chance to refute, because the report may stem from a healed partition.
     private mutating func verifySyncedDeath(_ report: Member, _ local: Member, from sender: PeerID) {
         if hasRecentFrame(report.record.id) { startFinalChallenges(report, from: sender) } else { suspect(local, deathReport: report) }
     }

@@ -64,7 +64,7 @@ extension GossipMachine {
         lastMessageAt = now
     }
 
-    /// Tells a member that is still sending messages that the local table lists it as dead.
+    /// Tells a member that this peer considers it dead. Called when a dead member keeps sending messages.
     private mutating func resendDeathReport(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let link = links[peer] else { return }
         if let last = link.deathReportSentAt, now - last < Self.deathReportInterval { return }
@@ -112,12 +112,12 @@ extension GossipMachine {
         }
         if indicatesDuplicate(received) {
             verifyDuplicate(received.record)
-            // Peers keep the first record that they see for an incarnation, so only a higher incarnation replaces the duplicate's record.
+            // Other peers keep the first record they see for each incarnation. Raise the incarnation to replace the duplicate's record.
             if received.recordTimestamp > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
         }
         guard received.status == .dead || received.status == .suspect else { return false }
-        // A death matters even if this peer has already refuted the suspicion that led to it. Unlike a suspect, a dead member loses its
-        // slots, so this peer's stored entries may be stale.
+        // A death report matters even if this peer has already refuted the earlier suspicion. Other peers took over this peer's slots when
+        // they declared it dead, so its stored entries may be stale.
         let isNewDeathReport = received.status == .dead && incarnation > deadIncarnation
         if incarnation >= me.incarnation {
             raiseIncarnation(above: incarnation)

@@ -43,8 +43,8 @@ extension GossipMachine {
 
     private static let unlistedFor = Duration.seconds(5)
 
-    /// Removes members that other peers' complete summaries have omitted for several seconds. This matters if the whole cluster was
-    /// replaced while this observer was disconnected, because none of the new members can report that the old members departed.
+    /// Removes members that have been missing from the received table summaries for several seconds. An observer needs this if the whole
+    /// cluster was replaced while it was disconnected, because the new members know nothing of the old ones and cannot report them as gone.
     mutating func dropUnlisted(_ remote: TableSummary, _ cutoff: UInt64) {
         let listed = Set(remote.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
         for member in members.values where isListed(member, cutoff) {

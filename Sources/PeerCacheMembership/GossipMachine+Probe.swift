@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Probes one member per period. The probe pings the member directly, then asks other members (relays) to ping it, and redials it.
+/// Probes one member per period. A probe pings its target directly, then asks other members (relays) to ping it, and also redials it.
 extension GossipMachine {
     private static let relaysMax = 256
 
@@ -57,7 +57,7 @@ extension GossipMachine {
 
     // MARK: Steps
 
-    /// Runs the next step of the probe. Direct pings come first, then the relays together with the first dial, and then the other dials.
+    /// Runs the probe's next step. Direct pings come first. The next step asks the relays and dials the target. Later steps only dial.
     mutating func stepProbe() {
         probeStepAt = nil
         guard let current = probe, !current.isAnswered, links.contains(current.target) else { return }
@@ -99,8 +99,8 @@ extension GossipMachine {
         probe = nil
         probeStepAt = nil
         guard !ended.isAnswered, let member = members[ended.target], member.status.isPresent else { return }
-        // A relay that cannot reach the target sends a nack. If nacks are missing too, this peer may be the one that is slow or
-        // partitioned, so its health score worsens. A lone relay's silence is ignored, because that relay may itself be at fault.
+        // A relay that cannot reach the target sends a nack. If the nacks are missing too, this peer may itself be slow or partitioned, so
+        // its health score worsens. If only one relay was asked, a missing nack is ignored, because the relay may be at fault.
         let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
         changeHealth(by: ended.relays > 0 ? max(0, missing) : 1)
         trace(.probeFailed(ended.target))
@@ -129,8 +129,8 @@ extension GossipMachine {
         if measured { noteRoundTrip((now - current.startedAt).nanosecondsSaturating) }
     }
 
-    /// Moves `roundTrip` a small step towards the sample. Steps down (3/64 of the estimate) are three times as large as steps up (1/64), so
-    /// the estimate settles at the lower quartile.
+    /// Updates `roundTrip`, which estimates the lower quartile of the round-trip times. A faster sample lowers the estimate by 3/64, and a
+    /// slower sample raises it by 1/64. These steps balance out when a quarter of the samples are faster than the estimate.
     private mutating func noteRoundTrip(_ sample: Int64) {
         if roundTrip == 0 { return roundTrip = max(1, sample) }
         let step = max(4, roundTrip / 16)

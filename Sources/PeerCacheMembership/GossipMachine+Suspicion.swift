@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
-/// Manages suspicions. A suspicion times out sooner as more peers confirm it. The suspect can refute it at any time, and is sent challenges
-/// (pings that carry the suspicion) before it is declared dead.
+/// Manages suspicions. The more peers confirm a suspicion, the sooner it times out. The suspected member can refute the suspicion at any
+/// time. Before the member is declared dead, it is sent challenges, which are pings that tell it about the suspicion.
 extension GossipMachine {
     /// Suspects a member, either because this peer's probe failed or because a full sync listed the member as dead (`deathReport`).
     mutating func suspect(_ member: Member, deathReport: Member? = nil) {
@@ -119,7 +119,7 @@ extension GossipMachine {
         dialAdditional(peer)
     }
 
-    /// Returns a ping that tells the member about its suspicion. The first challenge assigns the suspicion's sequence number.
+    /// Returns a ping that tells the member that it is suspected. All challenges of one suspicion share a sequence number.
     private mutating func makeChallenge(for peer: PeerID) -> GossipMessage? {
         guard var accused = members[peer], var suspicion = links[peer]?.suspicion else { return nil }
         if suspicion.sequence == 0 {
@@ -149,8 +149,8 @@ extension GossipMachine {
         startVerifying(peer, suspicion)
     }
 
-    /// Challenges a member because a different peer responded at the member's address. The challenge reports the member as `suspect`, not
-    /// `dead`. No peer has declared the member dead yet, and a member that is told of its own death stops trusting its stored data.
+    /// Challenges a member because a different peer responded at the member's address. The challenge says `suspect` rather than `dead`,
+    /// because no peer has declared the member dead yet. A false `dead` report would make the member stop trusting its stored data.
     mutating func startFinalChallenges(_ member: Member, replacedBy successor: PeerID) {
         let peer = member.record.id
         guard let link = links[peer], link.suspicion?.successor == nil else { return }

@@ -50,8 +50,8 @@ extension GossipMachine {
 
     mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if remote.cutoff < departedCutoff {
-            // The remote peer's cutoff is older, so it may still list members that this peer has purged. Reply with this peer's digest and
-            // later cutoff. The remote peer then compares using that cutoff, so the two cannot keep exchanging digests.
+            // The remote peer's purge cutoff is earlier, so it may still list members that this peer has purged. Reply with this peer's
+            // digest. Both peers then compare using this peer's cutoff, so they cannot exchange digests forever.
             if remote.low == digest, remote.high == secondDigest { return }
             return send(.digest(tableDigest), to: peer, on: connection)
         }
@@ -204,7 +204,7 @@ extension GossipMachine {
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
         let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
         let missing = syncs[index].requested.filter { !received.contains($0) }
-        // Missing entries may not have fit into the response, so request them again. Give up on them if no requested entry arrived.
+        // Request missing entries again, because they may not have fit into the response. Give up only if the whole batch is missing.
         if missing.count < syncs[index].requested.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
         syncs[index].requested = []
         requestNextBatch(index, on: connection)

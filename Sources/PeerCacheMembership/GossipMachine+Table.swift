@@ -46,9 +46,9 @@ extension GossipMachine {
         if member.status.isPresent, suspicion.isAddressReused { noteConflict(of: member.record, with: suspicion.successor) }
     }
 
-    /// Tells a member that has returned from `dead` that it was declared dead. The member may not know: a paused process can wake up and
-    /// refute an older suspicion, which also overrides the death. The report is sent on an open connection, and again on each new
-    /// connection until the member raises its incarnation again.
+    /// Sends the death report to a member that has returned from `dead`, because the member may not know that it was declared dead. For
+    /// example, a paused process can wake up and refute an old suspicion, and its new incarnation overrides the death as well. This peer
+    /// sends the report now and on every new connection, and stops when the member raises its incarnation again.
     private mutating func notifyReturningMember(on member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }

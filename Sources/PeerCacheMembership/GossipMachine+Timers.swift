@@ -60,7 +60,7 @@ extension GossipMachine {
 
     mutating func changeHealth(by change: Int) { healthScore = max(0, min(7, healthScore + change)) }
 
-    /// Extends all timeouts after this process was paused or overloaded. It could not hear other members then, so must not blame them.
+    /// Extends all timeouts after this process was paused or overloaded, so that it does not suspect members for its own delay.
     mutating func handleLocalPause(for lateness: Duration) {
         trace(.stoodStill(lateness))
         changeHealth(by: 1)
@@ -102,9 +102,10 @@ extension GossipMachine {
         crashVoteCooldowns.removeAll { _, until in until <= now }
     }
 
-    /// Emits `isolated` if more than half of the peers that were members a minute ago are now suspect or dead. A member that was restarted
-    /// at the same address does not count as lost, and neither does this peer's own previous process. No event is emitted if enough new
-    /// members have joined to make up for the losses, even if those new members have since left gracefully.
+    /// Emits `isolated` if this peer may be cut off from the cluster, meaning that more than half of the members of a minute ago are now
+    /// suspect or dead. A process that was restarted at the same address does not count as lost. This includes this peer's own predecessor.
+    /// No event is emitted if enough new members have joined to replace the lost ones. New members count even if they later left
+    /// gracefully.
     private mutating func detectIsolation() {
         // A leaving peer is no longer part of `placedCount`.
         let others = placedCount - (stage == .leaving ? 0 : 1)

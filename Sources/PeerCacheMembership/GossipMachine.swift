@@ -30,7 +30,7 @@ package struct GossipMachine: Sendable {
     var presentCount: Int { members.count - departedCount }
     /// The total number of members that were declared dead while they were placed.
     var deathCount = 0
-    /// The members that died in the last minute and have not returned. The value is `deathCount` just after the member's death.
+    /// The members that died in the last minute and have not returned. Each value is the death's sequence number, from `deathCount`.
     var deaths = SortedMap<PeerID, Int>()
     /// The total number of placed members that left gracefully.
     var leftCount = 0
@@ -84,10 +84,10 @@ package struct GossipMachine: Sendable {
     var hadContact: Bool { firstContactAt != nil }
     /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
-    /// When discovery first responded. A response that the DNS names do not exist counts too, but a later failed lookup discards it.
+    /// When discovery first responded. A "no such name" response counts too, but only until a lookup fails for another reason.
     var discoveryRespondedAt: Instant?
     var joinedAt = Instant.zero
-    /// Used only by observers. For each known member that is missing from other peers' table summaries, when it first went missing.
+    /// The time at which each known member was first missing from a received table summary. Only observers use this.
     var unlisted = SortedMap<PeerID, Instant>()
     var syncs: [SyncSession] = []
     var crashVotes = SortedMap<PeerID, CrashVote>()
@@ -108,7 +108,7 @@ package struct GossipMachine: Sendable {
     var generation: UInt64 = 0
     var slowRetryAt = Instant.zero
     var retries: UInt64 = 0
-    /// Unresponsive members are not declared dead before this time. It is set after a process pause, when updates may have been missed.
+    /// Unresponsive members are not declared dead before this time. It is set after a pause, because this peer may have missed updates.
     var suspicionsResumeAt = Instant.zero
     var votingResumesAt = Instant.zero
     var firstContactAt: Instant?
@@ -117,7 +117,7 @@ package struct GossipMachine: Sendable {
     var historyAt: Instant?
     var lastMessageAt: Instant?
     var idleCheckAt: Instant?
-    /// When other peers' placement digests started to differ from this peer's digest. A matching digest resets this to `nil`.
+    /// The time at which other peers' placement digests started to differ from the local digest. Reset to `nil` when a digest matches.
     var placementDiffersSince: Instant?
 
     // The state of the input being handled: its time, its effects, and the work to do before `handle` returns.

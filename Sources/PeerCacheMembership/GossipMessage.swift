@@ -86,8 +86,8 @@ package struct TableSummary: Hashable, Sendable {
     package var through: PeerID
     /// The entries in strictly ascending ID order. The decoder rejects any other order.
     package var entries: [Entry]
-    /// `true` if the summary lists every member that the sender knows in the range. The receiver then replies with the entries that the
-    /// sender lacks, in a summary for which this is `false`.
+    /// Whether the summary lists every member that the sender knows in the range. The receiver of a complete summary replies with a partial
+    /// summary, which lists only the entries that the sender lacks.
     package var isComplete: Bool
     /// Members that departed before this HLC reading are excluded.
     package var cutoff: UInt64

@@ -27,8 +27,8 @@ extension GossipMachine {
         var suspicion: Suspicion?
         /// When the member was last told that it has been declared dead.
         var deathReportSentAt: Instant?
-        /// The report that declared the member dead. The member has since returned, but may never have seen the report, so this peer keeps
-        /// resending it until the member raises its incarnation again.
+        /// The death report of a member that has returned from `dead`. The member may never have seen the report, so this peer keeps
+        /// resending it. Resending stops when the member raises its incarnation again.
         var deathReport: MemberUpdate?
         /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
@@ -62,13 +62,13 @@ extension GossipMachine {
         var sequence: UInt64 = 0
         /// Set if the suspicion began because a full sync listed the member as dead. Challenges carry this report for the member to refute.
         var deathReport: Member?
-        /// Another peer that responded at the member's address. Unless the member responds too, it is declared dead with cause `replaced`.
+        /// A different peer that responded at the member's address. If the member stays silent, it is declared dead with cause `replaced`.
         var successor: PeerID?
         /// The number of challenges sent while the timeout is running. A peer that only heard of the suspicion by gossip sends none.
         var periodicChallenges = 0
         var finalChallenges = 0
 
-        /// Whether this peer, or the peer that reported the member dead, found a different peer responding at the member's address.
+        /// Whether a different peer was found at the member's address, either by this peer or by the peer that reported the member dead.
         var isAddressReused: Bool {
             if case .verifying(let report?) = phase { return report.cause == .replaced }
             return successor != nil
@@ -132,7 +132,7 @@ extension GossipMachine {
         var isDialling = false
         /// Whether at least one dial to the address has finished.
         var isTried = false
-        /// The last peer that responded at this address. It ties the address to a member even if discovery returned a host name.
+        /// The last peer that responded at this address. This identifies the address's member even if discovery returned a host name.
         var lastResponder: PeerID?
         /// Whether the address belongs to a present member or to this peer. Derived from the table.
         var isKnown = false

@@ -149,8 +149,9 @@ extension GossipMachine {
         case connect(to: PeerID)
     }
 
-    /// The outcome of a dial or connection. A dial gets exactly one of `established`, `refused`, `foreign` and `timedOut`. An open
-    /// connection ends with exactly one of `resetByPeer`, `closedByPeer` and `timedOut`, even after ``Effect/close(_:_:)``.
+    /// The outcome of a dial or connection. Each dial reports exactly one outcome: `established`, `refused`, `foreign` or `timedOut`. Each
+    /// open connection ends with exactly one outcome, even if ``Effect/close(_:_:)`` closed it: `resetByPeer`, `closedByPeer` or
+    /// `timedOut`.
     package enum ConnectionOutcome: Hashable, Sendable {
         /// A handshake in either direction succeeded. If the remote record has this peer's ID, another process is using that ID.
         case established(MemberRecord)
@@ -158,8 +159,8 @@ extension GossipMachine {
         case refused
         case foreign(ForeignReason)
         case resetByPeer
-        /// The remote peer closed the connection with this goodbye, or without a goodbye if `nil`. This case also reports a `protocolError`
-        /// goodbye that the local peer sent.
+        /// The remote peer closed the connection with this goodbye, or without a goodbye if `nil`. The transport also reports this case,
+        /// with `protocolError`, when the local peer closes the connection because of a protocol error.
         case closedByPeer(Goodbye?)
         /// The dial timeout or the TCP user timeout expired, there is no route, or a local error such as a lack of descriptors occurred.
         case timedOut
@@ -167,8 +168,8 @@ extension GossipMachine {
 
     /// An action for the transport to execute. Effects must be executed in order.
     package enum Effect: Hashable, Sendable {
-        /// Connect and complete the handshake within `limit`. If a peer of this cluster responds but is not the peer in `expecting`, still
-        /// report `established`, with the record of the peer that responded.
+        /// Connect and complete the handshake within `limit`. Reaching another peer of this cluster instead of the peer in `expecting` is
+        /// not an error. In that case, report `established` with the record of the peer that responded.
         case dial(ConnectionID, PeerAddress, expecting: PeerID?, limit: Duration)
         /// Send a message, which may be lost, delayed or duplicated. If `on` is `nil`, use any open connection or the next one to open.
         case send(GossipMessage, to: PeerID, on: ConnectionID?)

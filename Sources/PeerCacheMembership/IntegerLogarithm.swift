@@ -1,7 +1,7 @@
 /// Logarithms for scaling gossip timeouts and send counts. They avoid floating point, so that results are identical on every machine.
 package enum IntegerLogarithm {
-    /// Returns log2 of `number` in units of 2^-16, rounded down, or 0 if `number` is not positive. To find the fractional bits, it scales
-    /// the number into 1..<2 and squares it once per bit. If the square is at least 2, the bit is 1 and the square is halved.
+    /// Returns log2 of `number` in units of 2^-16, rounded down, or 0 if `number` is not positive. The number is scaled into 1..<2 and then
+    /// squared repeatedly. Each squaring yields one fractional bit. If the square is at least 2, the bit is 1 and the square is halved.
     package static func base2(_ number: Int) -> Int {
         guard number > 1 else { return 0 }
         let whole = Int.bitWidth - 1 - number.leadingZeroBitCount

@@ -64,7 +64,7 @@ package struct Member: Hashable, Sendable {
     /// The cause of death, which is set if and only if `status` is `dead`.
     package var cause: DeathCause?
     /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. Gossip includes this time, so that all
-    /// peers purge the member together, on the first full hour after it has been gone for 24 hours.
+    /// peers purge the member at the same moment. They purge it 24 hours after its departure, rounded up to a full hour.
     package var since: UInt64
 
     package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {

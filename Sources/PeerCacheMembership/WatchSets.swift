@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
-/// Chooses each member's watchers, which are the peers that stay connected to the member and vote on whether it has crashed. The watchers
-/// are the members that follow it in ID order, so a join or a death changes only a few members' watchers.
+/// Chooses each member's watchers, which are the peers that stay connected to the member and vote on whether it has crashed. A member is
+/// watched by its successors in ID order, so a join or a death changes the watchers of only a few members.
 enum WatchSets {
     /// How far past a member in ID order to search for watchers on different hosts and in different zones.
     static let window = 64
