@@ -72,11 +72,11 @@ package final class ClusterClock: Sendable {
     /// Returns the current time in the unit that the stores use.
     package func tick() -> Tick { Tick(milliseconds: reading() >> 16) }
 
-    /// Returns a clock value that is greater than `clock` and than every value this peer has issued before.
+    /// Returns a clock reading that is greater than both `clock` and every reading that this peer has issued before.
     package func nextReading(above clock: UInt64) -> UInt64 { time.withLock { $0.nextReading(above: clock, at: adjustedNanoseconds) } }
 
-    /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limitMilliseconds`. Checking the reading itself,
-    /// rather than the current time, means that a thread pause cannot produce a reading beyond the limit.
+    /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limitMilliseconds`. The limit is checked after the
+    /// reading is taken. If it were checked before, the thread could be paused in between and then return a reading beyond the limit.
     package func nextReading(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
         let reading = nextReading(above: clock)
         return reading >> 16 > limitMilliseconds ? nil : reading

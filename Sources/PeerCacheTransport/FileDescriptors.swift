@@ -34,7 +34,7 @@ package enum FileDescriptors {
     }
 
     /// Whether the number of a new descriptor shows that the process is near its limit. The system assigns the lowest free number, so a
-    /// high number proves that many descriptors are open. A low number proves nothing, because it may just have been freed.
+    /// high number proves that many descriptors are open. A low number proves nothing, because it may be the only free number.
     static func isNearLimit(newDescriptor: CInt) -> Bool { limit.map { isNear(Int(newDescriptor), $0) } ?? false }
 
     static var isNearLimit: Bool {

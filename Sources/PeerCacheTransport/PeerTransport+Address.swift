@@ -6,8 +6,8 @@ internal import PeerCacheMembership
 /// Chooses the address that this peer advertises.
 ///
 /// A peer that listens on a wildcard address advertises the local address of its route to the other peers. The first peer of a cluster has
-/// no such route yet, so it starts with a provisional address. It replaces that address once, as soon as discovery returns a reachable peer
-/// or another peer connects.
+/// no such route yet, so it starts with a provisional address. It switches to its final address when discovery returns a reachable peer or
+/// when another peer connects.
 extension PeerTransport {
     /// A listener on `0.0.0.0` or `::`.
     struct WildcardListener {
@@ -65,7 +65,7 @@ extension PeerTransport {
         membership.handle(.command(.advertise(address)))
     }
 
-    /// Picks a host to advertise. Link-local IPv4 addresses come last, because an IPv6-only pod may have one only for outbound traffic.
+    /// Picks a host to advertise. Link-local IPv4 addresses come last, because in an IPv6-only pod they may work only for outbound traffic.
     private static func preferredHost(among hosts: [String]) -> String? {
         let reachable = hosts.filter(\.isReachableFromOtherHosts)
         return reachable.first { !$0.isLinkLocalIPv4 } ?? reachable.first
@@ -84,7 +84,7 @@ extension PeerTransport {
     }
 
     /// Guesses this host's address from the default routes, or else from the network interfaces. Link-local IPv4 addresses are skipped,
-    /// because a pod may have one only for outbound traffic.
+    /// because in a pod they may work only for outbound traffic.
     private func guessHost(for listener: WildcardListener) async -> String {
         let interfaces = ((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress }
         let hosts = await localHosts(towards: Self.defaultRouteProbes, for: listener) + interfaces

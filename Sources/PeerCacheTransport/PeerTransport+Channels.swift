@@ -100,7 +100,7 @@ extension PeerTransport {
             }
         }.whenFailure { error in
             _ = self.warnIfShortage(error)
-            // Report the failure here, because the channel never became active and its handler will not.
+            // Report the failure here. The channel never became active, so its handler does not report anything.
             let evidence = Outcome(error)
             self.report(id, evidence == .resetByPeer ? .refused : evidence)
         }
@@ -240,8 +240,8 @@ extension PeerTransport {
         return result
     }
 
-    /// The number of recently active peers, including this one. It helps decide whose time wins when two clocks disagree. An observer
-    /// reports 0, so that no peer adopts its time.
+    /// The number of recently active peers, including this one. When two peers' clocks disagree, this count helps decide which clock wins.
+    /// An observer reports 0, so that no peer adopts the observer's time.
     private var recentlyActivePeerCount: Int {
         if isObserver { return 0 }
         let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds

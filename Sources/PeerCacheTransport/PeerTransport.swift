@@ -145,13 +145,13 @@ package final class PeerTransport: Sendable {
     /// - Parameter isLeaving: Whether to announce that this peer has left permanently. Otherwise, peers only see its connections close.
     package func stop(isLeaving: Bool = true) async {
         let membership = membership
-        // This queues the membership's final messages, which the connections send before they close.
+        // `finish` queues the final gossip messages, which the connections send before they close.
         let hasLoops = await membership?.finish(isLeaving: isLeaving) ?? true
         let (listener, children) = state.withLock { state in
             state.isStopped = true
             return (state.listener, Array(state.channels.values))
         }
-        // Event loops that were shut down have already closed their channels, and would never complete this close.
+        // If the event loops have been shut down, the listener is already closed, and awaiting `close` would hang.
         if hasLoops { try? await listener?.close() }
         for connection in directory.takeAll() { connection.close(isLeaving ? .leaving : .idle) }
         let deadline = ClusterClock.monotonicNanoseconds + 500_000_000

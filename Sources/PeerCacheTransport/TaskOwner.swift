@@ -6,8 +6,8 @@ internal import Tracing
 
 /// Owns tasks that start outside a task group, such as on event loops. When the peer stops, they are cancelled and no more can start.
 ///
-/// A task may work for many callers, so it does not inherit task-local values. Otherwise a loader could, for example, see the tenant of
-/// whichever request came first, and store its value under that tenant. Only the priority and the tracing context are passed on.
+/// A task may serve many callers, so it inherits only the priority and the tracing context, and no other task-local values. Otherwise a
+/// loader could, for example, see the tenant of whichever request came first, and store its value under that tenant.
 package final class TaskOwner: Sendable {
     private struct State {
         var tasks: [UInt64: Task<Void, Never>] = [:]

@@ -3,8 +3,8 @@ internal import DequeModule
 /// Limits the number of unacknowledged chunks on a `PeerConnection`, whose lock protects it. Small items queue behind chunks in the socket
 /// buffers, so the window should be just large enough to saturate the link.
 ///
-/// The window adapts to round-trip times, as in TCP Vegas (Brakmo, O'Malley and Peterson, 1994). It grows by one chunk after a whole window
-/// of round trips that were close to the recent minimum. It shrinks by one chunk when a round trip is 50 % above that minimum.
+/// The window adapts to round-trip times, as in TCP Vegas (Brakmo, O'Malley and Peterson, 1994). If every chunk in a full window has a
+/// round trip close to the recent minimum, the window grows by one chunk. A round trip 50 % above the minimum shrinks it by one chunk.
 package struct ChunkWindow: Sendable {
     /// The maximum window of 6 MiB, which takes 50 ms at one gigabit per second.
     package static let sizeMax = 24
@@ -16,7 +16,7 @@ package struct ChunkWindow: Sendable {
     /// The send times of the unacknowledged chunks, in nanoseconds. Only full-size chunks are timed.
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
     private var lastAcknowledgedAt = Int64.min
-    /// The shortest round trips. `minRoundTrip` covers the previous and the current period, and `periodMinRoundTrip` only the current one.
+    /// The shortest round trip in the last two periods (`minRoundTrip`) and in the current period alone (`periodMinRoundTrip`).
     private var minRoundTrip = Int64.max, periodMinRoundTrip = Int64.max
     /// The number of chunks acknowledged in the current period.
     private var count = 0
@@ -27,7 +27,7 @@ package struct ChunkWindow: Sendable {
 
     package var isOpen: Bool { sent.count < size }
 
-    /// When the sender started waiting for an acknowledgement because the window is full, or `nil` if another chunk may be sent.
+    /// The time at which the sender started waiting for an acknowledgement. `nil` if the window has room for another chunk.
     package var waitingSince: Int64? { isOpen ? nil : sent.first.map { max($0.at, lastAcknowledgedAt) } }
 
     package mutating func sent(at nanoseconds: Int64, isFullSize: Bool = true) { sent.append((nanoseconds, isFullSize)) }
@@ -51,7 +51,7 @@ package struct ChunkWindow: Sendable {
         }
         let queueingDelay = max(0, time - minRoundTrip)
         if queueingDelay > minRoundTrip / 2 {
-            // Keep at least two, so that one chunk is in transit while the other is being acknowledged.
+            // Do not shrink the window below two chunks, so that one can be in transit while the other is being acknowledged.
             (size, fastChunkCount) = (max(min(size, 2), size - 1), 0)
         } else if queueingDelay > minRoundTrip / 4 {
             fastChunkCount = 0

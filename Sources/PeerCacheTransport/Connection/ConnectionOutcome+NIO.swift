@@ -29,7 +29,7 @@ extension GossipMachine.ConnectionOutcome {
     private static func errno(ofConnectionError error: any Error) -> CInt? {
         guard let failures = (error as? NIOConnectionError)?.connectionErrors else { return nil }
         let codes = failures.map { ($0.error as? IOError)?.errnoCode }
-        // A host name counts as refused only if every address refused or reset the dial. A reset can arrive before `connect` returns.
+        // A dial to a host name counts as refused only if all its addresses refused. A reset during `connect` counts as a refusal too.
         return codes.allSatisfy { $0 == ECONNREFUSED || $0 == ECONNRESET } && !codes.isEmpty ? ECONNREFUSED : nil
     }
 }
@@ -47,7 +47,7 @@ extension ForeignReason {
 }
 
 extension IOError {
-    /// Describes the resource that is lacking for a new connection and which limit to raise, or is `nil` for other errors.
+    /// If the error is a resource shortage, a message that names the resource and the limit to raise. Otherwise `nil`.
     var shortage: String? {
         switch errnoCode {
         case EMFILE: "the process has reached its limit of \(sysconf(CInt(_SC_OPEN_MAX))) open files; raise the limit (ulimit -n)"

@@ -10,7 +10,7 @@ internal import Darwin
 
 /// Lets any thread write to a channel's socket while the channel has no pending writes, so that a request need not wake the event loop.
 ///
-/// It uses a duplicate of the channel's descriptor. The channel may close the original at any time, and the system may reuse its number.
+/// It duplicates the channel's descriptor, because the channel may close the original at any time and the system may then reuse the number.
 final class DirectSocket: Sendable {
     private let descriptor: CInt
 

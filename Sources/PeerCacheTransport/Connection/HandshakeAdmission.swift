@@ -12,11 +12,11 @@ final class HandshakeAdmission: Sendable {
     /// The maximum number of accepted connections that have not finished the handshake.
     static let pendingMax = 64
     /// The maximum number of pending handshakes per address. Several members can share an address (NAT, host networking, loopback) and
-    /// reconnect together. If the limit were too low, they would see their dials refused, and take that as evidence that this peer crashed.
+    /// reconnect together. A low limit would refuse some of their dials, and those members would conclude that this peer had crashed.
     static let pendingPerHostMax = 32
     static let agreementsPerSecond = 200
-    /// The key agreements per second allowed for one address, because an attacker can replay a captured hello indefinitely. An address may
-    /// exceed this limit as long as at least half of the shared budget, `agreementsPerSecond`, is unused.
+    /// The number of key agreements per second that one address may cause. The limit exists because an attacker can replay a captured hello
+    /// indefinitely. It is enforced only when more than half of the shared budget, `agreementsPerSecond`, is used up.
     static let agreementsPerHostMax = 50
 
     private struct Pending {

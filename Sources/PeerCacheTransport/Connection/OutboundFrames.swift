@@ -5,8 +5,8 @@ package import PeerCacheProtocol
 
 /// A connection's buffer of frames for the next flush, protected by its lock. Items are encoded in place, many per frame.
 package struct OutboundFrames {
-    /// A group of frames that are written to the socket together. Their headers are filled in just before that. A block's size is limited,
-    /// so that urgent items such as gossip can be sent between blocks.
+    /// A group of frames that are written to the socket together. The frame headers are filled in just before the write. A block's size is
+    /// limited, so that urgent items such as gossip can be sent between blocks.
     private struct Block {
         var buffer: ByteBuffer
         var frameStarts: [Int]
@@ -75,8 +75,8 @@ package struct OutboundFrames {
         return all
     }
 
-    /// Removes and returns the oldest frames, up to about ``blockBytes``. The clock reading `hlc` goes into the frame headers only now, so
-    /// that it is never older than the stamps in the frames.
+    /// Removes and returns the oldest frames, up to about ``blockBytes``, and writes the clock reading `hlc` into their headers. The
+    /// headers are written last, so that a frame's clock reading is never older than the stamps in that frame.
     mutating func takeBlock(hlc: UInt64) -> ByteBuffer {
         if var block = fullBlocks.popFirst() {
             fullBytes -= block.buffer.readableBytes

@@ -101,7 +101,7 @@ extension PeerChannelHandler {
         case .accepted: break
         case .mustRestart: return fail(.timedOut, sending: .idle, context)
         case .rejected:
-            // The `.foreign(.clock)` outcome below reaches the membership only for dials, so report an inbound skew separately.
+            // The membership protocol is told the outcome of a handshake only if this peer dialled. Report an inbound skew separately.
             if GossipMachine.isInbound(id) { transport.membership?.handle(.clockSkew(hello.record.address)) }
             return fail(.foreign(.clock), sending: .clockSkew, context)
         }

@@ -16,7 +16,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case ended
     }
 
-    /// Responses are flushed after this many requests, even within one read, so that the first callers do not wait for the last.
+    /// Responses are flushed after this many requests, even within one socket read, so that early responses do not wait for the rest.
     private static let responsesPerFlush = 32
     private var requestsRead = 0
 
@@ -249,7 +249,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         guard wire.chunkedBytes > 0 else { return connection.complete(wire.id, .success(PeerResponse(wire))) }
         // Do not buffer a value that no caller is waiting for.
         guard connection.isAwaitingResponse(wire.id) else { return }
-        // Drop partly received responses whose callers have given up. The sender has already freed their share of its memory budget.
+        // Drop partly received responses whose callers have given up. The sender no longer counts these responses against its budget.
         assembly.dropResponses { !connection.isAwaitingResponse($0) }
         let isAccepted = assembly.begin(
             id: wire.id, header: .response(PeerResponse(wire).withoutContent()), bytes: wire.chunkedBytes,

@@ -62,7 +62,7 @@ extension PeerConnection {
             var shouldAdmit = false
             var (urgent, block, hasMore): (NumberedFrames?, NumberedFrames?, Bool) = state.withLock { state in
                 guard isWritable, !state.isClosed else {
-                    // `writabilityChanged` resumes the flush. Mark it as scheduled until then, so that callers do not wake the loop.
+                    // `writabilityChanged` resumes the flush. Until then, keep this flag set, so that senders do not wake the event loop.
                     state.isFlushScheduled = true
                     if state.stalledSince == nil { state.stalledSince = ClusterClock.monotonicNanoseconds }
                     return (nil, nil, false)

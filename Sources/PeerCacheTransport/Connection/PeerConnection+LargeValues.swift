@@ -24,7 +24,7 @@ extension PeerConnection {
     struct PendingReservation {
         let id: ReservationID
         let bytes: Int
-        /// Whether the value would be freed if it were not waiting here. The total size of such values is limited.
+        /// Whether only this queue keeps the value in memory. The total size of such values is limited.
         let isRetainedByQueue: Bool
         /// Returns whether the caller has stopped waiting. `nil` if the caller never abandons the value. Called under the lock.
         var isAbandoned: (@Sendable () -> Bool)?
@@ -36,7 +36,7 @@ extension PeerConnection {
     struct LargeValueBudget {
         var bytes = 0
         var waiting = Deque<PendingReservation>()
-        /// Whether `grantReservations()` is running. Other calls then return at once, because the running call checks the queue again.
+        /// Whether `grantReservations()` is running. If so, further calls return immediately and leave the queue to the running call.
         var isGranting = false
 
         var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
@@ -49,7 +49,7 @@ extension PeerConnection {
             waiting.firstIndex { $0.id == reservationID }.map { waiting.remove(at: $0) }
         }
 
-        /// Removes and returns expired reservations. Also removes the oldest abandoned reservations if their total exceeds `abandonedBytesMax`.
+        /// Removes and returns expired reservations. Also removes the oldest abandoned ones if those total more than `abandonedBytesMax`.
         mutating func removeExpired(nowNanoseconds: Int64, abandonedBytesMax: Int) -> [PendingReservation] {
             var expired: [PendingReservation] = [], kept = Deque<PendingReservation>(), abandonedBytes = 0
             for reservation in waiting.reversed() {
@@ -68,7 +68,7 @@ extension PeerConnection {
 
     /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``releaseReservation(bytes:)``.
     /// - Parameters:
-    ///   - isRetainedByQueue: Whether the value would be freed if it were not waiting here. The total size of such values is limited.
+    ///   - isRetainedByQueue: Whether only the reservation queue keeps the value in memory. The total size of such values is limited.
     ///   - isAbandoned: Returns whether the caller has stopped waiting. See
     ///     ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
     /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
@@ -121,7 +121,8 @@ extension PeerConnection {
         if let refusal { reservation.completion(refusal) } else { grantReservations() }
     }
 
-    /// Releases a reservation. Call this after enqueuing the value too, because `enqueue` adds the value's size to the budget again.
+    /// Releases a reservation. Call this even if the value was enqueued. `enqueue` charges the budget separately, so the value would
+    /// otherwise be counted twice.
     package func releaseReservation(bytes: Int) {
         state.withLock { $0.budget.bytes -= bytes }
         grantReservations()
@@ -175,8 +176,9 @@ extension PeerConnection {
         state.budget.bytes += value.readableBytes
     }
 
-    /// Encodes the next chunk if the chunk window has room. Values are sent one after another, so that each frees its memory as early as
-    /// possible. But request chunks alternate with response chunks, so that writes do not wait behind all reads. The lock must be held.
+    /// Encodes the next chunk if the chunk window has room. The lock must be held.
+    /// One request value and one response value are sent at a time, so that each value frees its memory as early as possible. The chunks of
+    /// the two values alternate, so that writes do not wait behind all reads.
     /// - Returns: Whether this was the value's last chunk, in which case its memory has been released.
     func appendChunk(_ state: inout State) -> Bool {
         guard state.window.isOpen, !state.largeValues.isEmpty else { return false }

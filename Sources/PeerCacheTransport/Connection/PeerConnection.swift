@@ -39,10 +39,10 @@ package final class PeerConnection: Sendable {
         var hasTimedOut = false
         var lastReceivedNanoseconds: Int64
         var lastProbeNanoseconds: Int64 = .min
-        /// Whether the peer has sent nothing for `unresponsiveTimeout`. The event loop sets this only after reading pending input.
+        /// Whether the peer has sent nothing for `unresponsiveTimeout`. The event loop reads all pending input before it sets this flag.
         /// Otherwise a pause of this process would make the peer look unresponsive.
         var isUnresponsive = false
-        /// How long the liveness probe had been unanswered when last checked. Requests with a shorter ``SilenceLimit`` fail at once.
+        /// How long the liveness probe has gone unanswered, as last checked. New requests with a shorter ``SilenceLimit`` fail at once.
         var unansweredNanoseconds: Int64 = 0
         /// The number of received gossip messages that have not been handled yet, and its high-water mark.
         var gossipQueued = 0
@@ -72,7 +72,7 @@ package final class PeerConnection: Sendable {
     package let record: MemberRecord
     package let role: PeerRole
     let channel: any Channel
-    /// Encrypts frames, or is `nil` if they are plain. Number frames only under the `state` lock, so that numbers match the send order.
+    /// Encrypts frames, or is `nil` if they are plain. Hold the `state` lock to assign frame numbers, so that they match the send order.
     package let sealer: FrameSealer?
     private let usesTLS: Bool
     package let limits: ConnectionLimits
@@ -109,14 +109,14 @@ package final class PeerConnection: Sendable {
     /// - Parameters:
     ///   - nowNanoseconds: The current monotonic time.
     ///   - deadlineNanoseconds: The monotonic deadline, which is checked every 100 ms.
-    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. Set the request's `chunkedBytes` to the value's size. The call may
-    ///     wait until the deadline for enough memory to send the value.
+    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. Set the request's `chunkedBytes` to the value's size. If there is not
+    ///     enough memory to send the value, the call waits, at most until the deadline.
     ///   - mustSend: Whether to send the request even if the task is cancelled, as replication requires. Cancellation then only stops the
     ///     wait for the response. However, a large value that is still waiting for memory is not sent.
-    ///   - isAbandoned: Returns whether the caller has stopped waiting. Abandoned large values stay in the queue until they add up to more
-    ///     than ``ConnectionLimits/largeBytesMax``. The oldest then fail with `overloaded`.
+    ///   - isAbandoned: Returns whether the caller has stopped waiting. A large value stays queued even if it is abandoned. If the
+    ///     abandoned values total more than ``ConnectionLimits/largeBytesMax``, the oldest fail with `overloaded`.
     ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive. Set this if another peer can serve
-    ///     the request. Without it, the request first waits for ``ConnectionLimits/unresponsiveTimeout``.
+    ///     the request. If this is `false`, the request waits for ``ConnectionLimits/unresponsiveTimeout`` before it fails.
     ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this many nanoseconds.
     ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
@@ -151,8 +151,8 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// A callback-based variant of `call`. `completion` is called once, on the connection's event loop, or on the calling thread if the
-    /// request was not sent.
+    /// A callback-based variant of `call`. `completion` is called exactly once. It runs on the connection's event loop if the request was
+    /// sent, and on the calling thread otherwise.
     ///
     /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
     ///   bound the number of such requests.
@@ -237,7 +237,7 @@ package final class PeerConnection: Sendable {
             } else {
                 guard state.frames.byteCount < 2 * limits.outboundBytesMax else { return (true, false) }
                 let hasValue = large != nil || response.value.count > 0
-                // A `load` response grants the caller a lease, which `overloaded` would lose. So keep the status and drop only the value.
+                // A `load` response grants the caller a lease. Replacing it with `overloaded` would lose the lease, so drop only the value.
                 var emptyResponse = WireResponse(id: response.id, status: response.status == .load ? .load : .overloaded)
                 emptyResponse.lease = response.lease
                 state.frames.append(hasValue ? emptyResponse : response)

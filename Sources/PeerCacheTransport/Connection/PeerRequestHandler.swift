@@ -9,8 +9,8 @@ package protocol PeerRequestHandler: Sendable {
     /// Called when the peer has cancelled a request.
     func cancelled(requestID: UInt64, on connection: PeerConnection)
     func invalidated(_ invalidation: WireInvalidation, by peer: PeerID)
-    /// Called twice for a new connection: once before other code can look it up, and once after. Messages that are posted during the first
-    /// call are therefore sent before any request.
+    /// Called twice for a new connection, before and after it is added to the connection directory. No other code can use the connection
+    /// during the first call, so messages posted in that call are sent before any request.
     func opened(_ connection: PeerConnection)
     func closed(_ connection: PeerConnection)
 }

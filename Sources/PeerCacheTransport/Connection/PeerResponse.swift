@@ -32,7 +32,7 @@ package struct PeerResponse: Sendable {
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.
     package var sourceVersion: UInt64 = 0
-    /// For the status `load`, the lease to load the key.
+    /// The lease to load the key. Set if the status is `load`.
     package var lease: UInt64 { rare?.lease ?? 0 }
     /// Rarely used fields, which are boxed so that common responses stay cheap to copy.
     private var rare: RareFields?

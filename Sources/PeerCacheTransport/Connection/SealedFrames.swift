@@ -72,7 +72,7 @@ package struct NumberedFrames: Sendable {
         frames.writeRepeatingByte(0, count: count * AESGCM.tagBytes)
         frames.withUnsafeMutableReadableBytes { bytes in
             guard let start = bytes.baseAddress else { return }
-            // Each frame moves towards the end to make room for the earlier frames' tags, so start with the last. Usually `count` is 1.
+            // Start with the last frame, because each frame is shifted right to make room for the tags before it. Usually `count` is 1.
             for index in (0..<count).reversed() {
                 let frame = start + UnsafeRawPointer(start).offset(ofFrame: index), length = end - (frame - start)
                 let target = frame + index * AESGCM.tagBytes

@@ -1,8 +1,8 @@
 /// How long a request waits for a peer that sends nothing at all.
 ///
-/// A read cannot have a short timeout, because the key's owner may still be loading the value. This limit lets the read fail quickly if the
-/// owner is unresponsive. The connection sends a liveness probe early, which a responsive peer answers at once. All times are monotonic
-/// nanoseconds.
+/// A read needs a long timeout, because the key's owner may still be loading the value. This shorter limit lets the read fail quickly if
+/// the owner is unresponsive. Well before the limit is reached, the connection sends a liveness probe, which a responsive peer answers at
+/// once. All times are monotonic nanoseconds.
 package struct SilenceLimit: Sendable {
     /// An unanswered probe.
     package struct Silence: Sendable {

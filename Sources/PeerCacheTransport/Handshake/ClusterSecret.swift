@@ -43,7 +43,7 @@ package struct ClusterSecret: Sendable, Redacted {
         SecretBytes([]).authenticate(key).expand(keyInfo(label, name), byteCount: byteCount)
     }
 
-    /// Derives an 8-byte identifier that is safe to send in public. It identifies the secret, or the secret and a cluster name together.
+    /// Derives an 8-byte identifier of the secret that is safe to send in public. If `name` is given, the identifier depends on it too.
     func tag(_ label: String, _ name: String = "") -> UInt64 {
         derive(label, name, byteCount: 8).withUnsafeBytes { $0.reduce(0) { $0 << 8 | UInt64($1) } }
     }

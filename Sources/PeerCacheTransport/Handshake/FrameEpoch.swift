@@ -22,7 +22,7 @@ final class FrameEpoch: Sendable, Redacted {
         cipher = Lock(AESGCM(key: secret.expand(keyInfo("key", cluster)), encrypts: encrypts))
     }
 
-    /// Returns the epoch that contains the frame, which must be this epoch or a later one. O(1) for this epoch and the next.
+    /// Returns the epoch of frame `number`. The frame must not belong to an earlier epoch. O(1) for this epoch and the next.
     func reaching(_ number: UInt64) -> FrameEpoch {
         var epoch = self
         while number &- epoch.firstNumber >= Self.frameCount {

@@ -1,6 +1,6 @@
 package import PeerCacheCore
 
-/// The local settings for all of a peer's handshakes. It is created once, because deriving the key IDs takes several HKDF calls.
+/// A peer's handshake settings. All handshakes share one instance, because deriving the key IDs takes several HKDF calls.
 package struct HandshakeConfiguration: Sendable {
     package static let clusterBytesMax = 128
 
@@ -100,8 +100,8 @@ package struct HandshakeEntropy: Sendable, Redacted {
 
 /// The result of a successful handshake, from which the channel handler sets up the connection.
 package struct HandshakeResult: Sendable {
-    /// The remote peer's ID, which is authenticated unless the handshake was insecure. It equals our own ID if this process dialled itself
-    /// or a process on a cloned machine.
+    /// The remote peer's ID, which is authenticated unless the handshake was insecure. It can equal the local peer's ID, if this process
+    /// dialled itself or if the remote process runs on a cloned machine.
     package let peer: PeerID
     package let role: PeerRole
     package let version: UInt16

@@ -1,16 +1,19 @@
 package import PeerCacheCore
 
-/// The key from which each cache derives the secret for hashing its keys. Those hashes and the member list decide which peers store a key.
+/// The master key from which each cache derives its hashing secret. A cache hashes its cache keys with that secret, and the hashes and the
+/// member list decide which peers store an entry.
 ///
-/// It is derived from the cluster name and the cluster's first secret. It stays the same when the secret is rotated, so that no keys move.
+/// The master key is derived from the cluster name and the cluster's first secret. Rotating the secret does not change it, so no data
+/// moves.
 package struct HashKey: Sendable, Redacted {
     private let secret: ClusterSecret
     /// A public identifier that reveals nothing about the key. Peers reject each other if their fingerprints differ.
     package let fingerprint: UInt64
 
     /// - Parameters:
-    ///   - hashKey: At least 16 bytes, or `nil` to use the only configured secret. With several secrets, pass the first one ever used.
-    ///     Without a secret or a hash key, hashes depend only on the cluster name, so an attacker can choose keys that all map to one peer.
+    ///   - hashKey: At least 16 bytes, or `nil` to use the cluster secret. If several secrets are configured, pass the cluster's original
+    ///     secret. With neither a secret nor a hash key, hashes depend only on the cluster name, so an attacker can choose keys that all
+    ///     map to one peer.
     ///   - cluster: The cluster name.
     /// - Throws: ``SecurityConfigurationError`` if the hash key is too short, or is missing although there are several secrets.
     package init(_ hashKey: [UInt8]?, security: HandshakeSecurity, cluster: String) throws(SecurityConfigurationError) {

@@ -19,7 +19,7 @@ package struct AddressResolutionError: Error, Sendable, CustomStringConvertible 
     package let isNameUnknown: Bool
     package var description: String { "cannot resolve \"\(host)\": \(reason)" }
 
-    /// The addresses that the same lookup did find for its other names.
+    /// The addresses of the other names in the same lookup, which were resolved successfully.
     package var found: [PeerAddress] = []
 
     package init(host: String, reason: String, isNameUnknown: Bool) {

@@ -58,8 +58,8 @@ package final class MutualTLS: Sendable {
     /// Reloads the files periodically until cancelled. Reading them for each new connection could block an event loop.
     package func reloadPeriodically() async { while (try? await ClusterClock.sleep(for: reloadInterval)) != nil { reload() } }
 
-    /// Reloads the files if they have changed. Open connections are not affected. A file can be invalid because it is only partly written,
-    /// so the next reload tries again.
+    /// Reloads the files if they have changed. Open connections are not affected. If a file is invalid, the next reload tries again,
+    /// because the file may have been only partly written.
     private func reload() {
         do throws(SecurityConfigurationError) {
             let contents = try PEMContents(files)
@@ -86,7 +86,7 @@ package final class MutualTLS: Sendable {
         let context = state.withLock { $0.context }
         let pipeline = channel.pipeline.syncOperations
         try pipeline.addHandler(TLSPreface(isDialer: isDialer, allowsKeyAgreement: allowsKeyAgreement))
-        // `CertificateGate` checks the names instead of NIOSSL, because both sides must check them and peers are dialled by address.
+        // NIOSSL's host name check is not used, because peers dial by address and both sides must check names. `CertificateGate` does that.
         if isDialer {
             try pipeline.addHandler(NIOSSLClientHandler(context: context, serverHostname: nil))
         } else {
@@ -119,9 +119,8 @@ private struct PEMContents: Equatable {
         return bytes
     }
 
-    /// Marks a CA certificate as a trust anchor for servers and clients. Without the mark, TLS accepts only chains that end in a
-    /// self-signed certificate. But the roots file may contain just the intermediate CA that signs the peers' certificates, as
-    /// cert-manager's `ca.crt` does.
+    /// Marks a CA certificate as a trust anchor for servers and clients. This is needed because the roots file may contain only an
+    /// intermediate CA, as cert-manager's `ca.crt` does. Without the mark, TLS accepts only chains that end in a self-signed certificate.
     private static func anchor(_ certificate: NIOSSLCertificate) throws -> NIOSSLCertificate {
         let bytes = try certificate.toDERBytes()
         // Do not mark a leaf certificate as a trust anchor, because its holder could then sign certificates for others.
