@@ -37,7 +37,7 @@ package struct Outbox: Sendable {
     private struct Pending<Value: Sendable>: Sendable {
         var value: Value
         var isInFlight = false
-        /// The number of writes that are stamped but not stored yet. The key is held back until then, or the tier would get the old value.
+        /// The number of writes that are stamped but not stored yet. The key is not sent until this is 0, so the tier gets no old value.
         var writes = 0
         var waiters: [Waiter] = []
     }
@@ -91,7 +91,7 @@ package struct Outbox: Sendable {
         return false
     }
 
-    /// Allows a key to be sent, because a write that was queued with `isInProgress` has become visible or was abandoned.
+    /// Reports that a write queued with `isInProgress` has become visible or was abandoned, so that its key can be sent.
     package mutating func stored(_ key: OwnedKey) {
         guard let pending = changes[key], pending.writes > 0 else { return }
         changes[key]?.writes -= 1
@@ -116,14 +116,14 @@ package struct Outbox: Sendable {
         next = 0
     }
 
-    /// Registers a waiter to be called once all queued changes to the key are acknowledged. Returns `false` if none is pending.
+    /// Registers a waiter to be called when all queued changes to the key are acknowledged. Returns `false` if none is pending.
     package mutating func wait(for key: OwnedKey, _ waiter: @escaping Waiter) -> Bool {
         guard changes[key] != nil else { return wait(for: key.cache, waiter) }
         changes[key]?.waiters.append(waiter)
         return true
     }
 
-    /// Registers a waiter to be called once the clear of a cache is acknowledged. Returns `false` if none is pending.
+    /// Registers a waiter to be called when the clear of a cache is acknowledged. Returns `false` if none is pending.
     package mutating func wait(for cache: CacheIndex, _ waiter: @escaping Waiter) -> Bool {
         guard clears[cache] != nil else { return false }
         clears[cache]?.waiters.append(waiter)

@@ -58,7 +58,7 @@ package protocol WriteObserver: Sendable {
     /// This peer has received a write as a replica.
     func replicated(_ hash: UInt64)
     /// Called after all members have removed the values that have one of `tags`, or all values if `tags` is `nil`.
-    /// - Parameter isRelayed: Whether an observer peer made the removal, in which case every member gets this call on its behalf.
+    /// - Parameter isRelayed: Whether an observer peer made the removal. If so, this method is called on every member.
     func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool)
 }
 
@@ -73,9 +73,9 @@ package protocol BackingStore: AnyObject, WriteObserver {
     func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough
     /// Queues a loaded value to be written to the store.
     func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
-    /// Calls `next` once all writes of the key have reached the store, or the store is unreachable.
+    /// Calls `next` when all writes of the key have reached the store. If the store is unreachable, `next` is called without waiting.
     func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable () -> Void)
-    /// Invalidates the cache's entries up to a stamp, and calls `next` when the store has recorded that or is unreachable.
+    /// Invalidates the cache's entries up to a stamp. Calls `next` when that is stored, or right away if the store is unreachable.
     func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void)
 }
 

@@ -20,7 +20,7 @@ package struct CacheDefinition {
     }
 }
 
-/// The options of a cache that the modules below `PeerCache` read. `CacheOptions` implements and documents them.
+/// The cache options that lower-level modules need. `CacheOptions` in the `PeerCache` module implements and documents them.
 package protocol CacheSettings: Sendable {
     var ttl: Duration? { get }
     var ttlJitter: Double { get }
@@ -58,7 +58,7 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { "\(key) to \(value) by \(codec)" }
 
-    /// The fingerprint announced by the peers that registered the cache, or `nil` if it is registered locally.
+    /// For a cache that only other peers have registered, the fingerprint that they announced. It is `nil` for any other cache.
     private var hostedFingerprint: UInt32?
 
     package init(key: String, value: String, codec: String, isVersioned: Bool, local: [ObjectIdentifier]) {

@@ -24,7 +24,6 @@ package final class CacheRegistry: Sendable {
     private let state = Lock(State())
 
     package var firstError: (any Error)? { state.withLock { $0.firstError } }
-    /// The valid caches, in the order of their registration.
     package var all: [UntypedCache] { state.withLock { $0.all } }
     /// The caches by their index in the store. Use this only for lookups, because its order is not deterministic.
     package var byIndex: [CacheIndex: UntypedCache] { state.withLock { $0.byIndex } }

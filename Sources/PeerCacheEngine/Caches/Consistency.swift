@@ -41,7 +41,7 @@ package enum ReadOutcome: Sendable {
     }
 }
 
-/// Records when a load began. The loaded value is stored with `stamp`, provided that the placement is still the same by then.
+/// Records when a load began. The loaded value is stored with `stamp`, unless the placement has changed during the load.
 package struct LoadToken: Sendable {
     package var stamp: Stamp
     /// The digest of the placement.

@@ -71,11 +71,11 @@ final class LostSlotTracker: Sendable {
         }
     }
     private let state = Lock(State())
-    /// How long a death is remembered. By then most lost values have been reloaded, so a miss is more likely to be for a new key.
+    /// How long a dead peer is remembered. After this time most lost values have been reloaded, so a missing key is more likely to be new.
     private static let rememberedMilliseconds: UInt64 = 600_000
     private static let placementsMax = 4
 
-    /// Records which peers have died since the previous routing. Only peers that were part of its placement count.
+    /// Records the peers that were in the previous placement and are now dead.
     /// - Parameter now: The current time, in milliseconds since 1970.
     func update(_ view: MembershipView, after before: Routing, now: UInt64) {
         let placed = Set(before.view?.placed.map(\.id) ?? [])
@@ -90,7 +90,7 @@ final class LostSlotTracker: Sendable {
         }
     }
 
-    /// Returns whether all replicas that the slot had in one of the remembered placements have died.
+    /// Returns whether the slot has recently lost its data. This is so if, in any remembered placement, all of its replicas are now dead.
     func covers(_ slot: Slot, copies: Int, now: UInt64) -> Bool {
         state.withLock { state in
             if state.placements.isEmpty { return false }

@@ -32,8 +32,8 @@ extension UntypedCache {
         for listing in listings { page.add(listing, secret) }
         let incomplete = page.incompleteSlots
         if !incomplete.isEmpty {
-            // Some slots are being transferred, so ask for them twice. An old replica keeps a slot until the new replica has all of it. So
-            // if the old replica no longer has a key in the first pass, the new replica lists it in the second.
+            // Some slots are being transferred, so a single pass could miss a key while it moves. Two passes are enough, because an old
+            // replica keeps a slot until the new replica has all of it. A key that has left the old replica is listed in the second pass.
             for _ in 0..<2 {
                 let query = WireListing(next: cursor, slots: incomplete)
                 guard let nextPass = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }

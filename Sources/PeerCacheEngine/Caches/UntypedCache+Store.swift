@@ -2,7 +2,8 @@
 extension UntypedCache {
     // MARK: Reading
 
-    /// Returns `now` plus the stale window. The store keeps values that long past their TTL, so a lookup at this time skips stale ones.
+    /// Returns the time to pass to the store in order to find only fresh values. The store keeps expired values for the length of the stale
+    /// window, so this is `now` plus that window.
     func freshnessCutoff(at now: Tick) -> Tick { now.later(by: staleWindow) }
 
     /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` may run under the store's lock,
@@ -38,7 +39,7 @@ extension UntypedCache {
     /// Returns the entry's remaining TTL, rounded down, or `nil` if it does not expire.
     package func millisecondsLeft(_ info: EntryInfo) -> UInt64? { cluster.millisecondsLeft(info.withoutStaleWindow(staleWindow).expiry) }
 
-    /// Like ``storedValue(_:)`` for a large value, which is copied once, directly into its final buffer.
+    /// Like ``storedValue(_:)``, but copies a large value directly into its final buffer.
     /// - Parameter byteCount: The size of the value when it was last seen.
     func storedLargeValue(_ key: HashedKey, byteCount: Int, orExpired: Bool = false) -> FoundValue? {
         var byteCount = byteCount
@@ -85,7 +86,7 @@ extension UntypedCache {
             store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, makeStamp: makeStamp)
         case .tombstone(let version):
             store.remove(id, key.bytes.bytes, version: version, keepUntil: cluster.tombstoneExpiry(), now: now, makeStamp: makeStamp)
-        // An absence is not expected here. Only loads produce absences, and they store them with `apply`, under an existing stamp.
+        // An absence is not expected here. Only loads produce absences, and loads store their results with `apply`.
         case .absence: store.remove(id, key.bytes.bytes, keepUntil: cluster.tombstoneExpiry(), now: now, makeStamp: makeStamp)
         }
     }
@@ -93,7 +94,7 @@ extension UntypedCache {
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = id(key.hash), now = cluster.clock.tick()
-        // A fill normally shows that the cache has a loader. This is not so with a backing store, whose values are stored as fills too.
+        // A fill (a loaded value) shows that the cache has a loader, unless there is a backing store, whose values also arrive as fills.
         if case .value(_, _, .fill, _) = content, backingStore == nil, !hasStoredLoadedValue.load(ordering: .relaxed) {
             hasStoredLoadedValue.store(true, ordering: .relaxed)
         }
@@ -129,7 +130,7 @@ extension UntypedCache {
     /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
     package func nearToken(_ hash: UInt64) -> NearStore.Token? { usesNear ? near.token(hash: hash, cache: index.value) : nil }
 
-    /// Drops the key's near-cache entry if it is older than `stamp`, and keeps such values out from now on. `nil` drops any entry.
+    /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older values from now on. `nil` drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
         key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
     }
@@ -140,14 +141,15 @@ extension UntypedCache {
     }
 
     /// Returns the stamp below which a write invalidates near-cache entries. This is normally the write's own stamp. In a versioned cache,
-    /// however, a write can replace an entry with a higher stamp. The eviction watermark covers that entry, so use the maximum.
+    /// however, the replaced entry can have a higher stamp than the write. The eviction watermark is at least that high, so use the
+    /// maximum.
     package func nearInvalidationStamp(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
         types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
     }
 
     // MARK: Other peers' near caches
 
-    /// Registers `other` as a reader that may keep the key's value, as of `stamp`, in its near cache.
+    /// Records that the peer `other` may keep the value with this stamp in its near cache, so that it receives invalidations.
     /// - Returns: The invalidation sequence number for the response, or 0 if the value must not be near-cached.
     private func registerReader(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         guard usesNear, quorumSizes != nil || replicator.isServing(hash) else { return 0 }
@@ -174,13 +176,13 @@ extension UntypedCache {
         }
     }
 
-    /// Registers a reader for a value that was already read without the store's lock. Returns 0 if the value has since been replaced.
+    /// Registers a reader for a value that was already read without the store's lock. Returns 0 if the value was replaced meanwhile.
     func share(_ key: HashedKey, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         let number = registerReader(key.hash, stamp, with: other)
         return knownStamp(key) == stamp ? number : 0
     }
 
-    /// Registers a reader for the result of a load. Returns 0 if the result was not stored or has since been replaced.
+    /// Registers a reader for the result of a load. Returns 0 if the result was not stored or has already been replaced.
     func share(_ result: LoadResult, _ key: HashedKey, with other: PeerID) -> UInt64 {
         guard case .value(let loaded) = result, loaded.isStored else { return 0 }
         return share(key, loaded.stamp, with: other)

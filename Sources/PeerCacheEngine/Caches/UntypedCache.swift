@@ -1,6 +1,6 @@
 internal import CoreMetrics
 
-/// The type-erased implementation of a cache, at which every operation begins. Keys and values are bytes, and decoded values are objects.
+/// The type-erased implementation of a cache. Every operation begins here. Keys and values are bytes, and decoded values are objects.
 package final class UntypedCache: Sendable {
     package let cluster: Cluster
     package let store: ByteStore
@@ -48,7 +48,7 @@ package final class UntypedCache: Sendable {
     let hasWarnedOfSize = Atomic(false), hasWarnedOfTags = Atomic(false)
     /// The number of reads that returned a miss because no replica of the key responded.
     package let unansweredReads = Atomic(0)
-    /// Whether this peer has stored a value that a loader produced, on this peer or on another one.
+    /// Whether this peer has stored a loaded value. The loader may have run on any peer.
     let hasStoredLoadedValue = Atomic(false)
     /// These options are enabled if any registration enables them. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
     private let hasSecretKeys = Atomic(false), requiresResponse = Atomic(false)
@@ -95,8 +95,8 @@ package final class UntypedCache: Sendable {
         enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
     }
 
-    /// Enables the two options that session stores need for safety. These are the only options that an untyped registration can change on
-    /// an existing cache. This also works for a cache that is known only from another peer's announcement.
+    /// Enables the two options that session stores need for safety. An untyped registration can enable these options on an existing cache,
+    /// but cannot change any others. The existing cache may be one that only other peers have registered.
     package func enableOptions(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
         if keysAreSecret {
             hasSecretKeys.store(true, ordering: .relaxed)
@@ -208,7 +208,7 @@ extension UntypedCache {
     }
 }
 
-/// The underlying error of a load that was rejected because of overload. `loadsRefused` counts only rejections that fail a read.
+/// The underlying error of a load that was rejected because of overload. It lets `loadsRefused` count the reads that fail this way.
 struct TooManyLoads: Error, CustomStringConvertible {
     var description: String { "Too many loaders are running (`limits.loadsMax`), or too many callers are waiting for one load." }
 }
@@ -216,7 +216,7 @@ struct TooManyLoads: Error, CustomStringConvertible {
 /// Error accounting. Every failure of an application's operation passes through here.
 extension UntypedCache {
     /// Counts a failed operation by its error code, and returns the error for rethrowing. An error from the loader counts as `.loadFailed`,
-    /// as it does for callers on other peers. Cancellation of the caller is not counted.
+    /// which is also the code that callers on other peers see. Cancellation of the caller is not counted.
     package func recordFailure(_ error: any Error) -> any Error {
         if error.coded?.underlying is TooManyLoads { counters.add(.loadsRefused) }
         if !(error is CancellationError && Task.isCancelled) { errors.add(error.coded?.kind ?? .loadFailed) }

@@ -15,7 +15,7 @@ extension UntypedCache {
 
     /// Fetches another peer's stored value for a key.
     /// - Parameters:
-    ///   - orExpired: Whether to accept an expired value that is being kept for `staleFor`.
+    ///   - orExpired: Whether to accept an expired value that is still in its stale window.
     ///   - onlyIfSmall: Whether a value that would be sent in chunks counts as absent.
     package func fetch(
         _ key: HashedKey, from replica: PeerID, timeout: RequestTimeout, orExpired: Bool = false, onlyIfSmall: Bool = false
@@ -29,7 +29,7 @@ extension UntypedCache {
         }
     }
 
-    /// Returns the error that a caller throws for a response that it cannot use.
+    /// Converts an unsuccessful or unexpected response into the error to throw.
     package func error(of response: Response, from other: PeerID) -> any Error {
         switch response {
         case .unanswered(.cancelled): CancellationError()

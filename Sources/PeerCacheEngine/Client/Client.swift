@@ -5,7 +5,7 @@ extension UntypedCache {
     /// Reads a key from the local store, its owner or voters, another replica, or the loader. Returns `nil` if the key has no value.
     ///
     /// - Parameter reason: The miss reason to record if the caller has rejected an earlier result.
-    /// - Throws: The loader's error if it ran in this process, and otherwise ``EngineError`` or `CancellationError`.
+    /// - Throws: The loader's error if the loader ran in this process, and otherwise ``EngineError`` or `CancellationError`.
     package func read(_ key: HashedKey, after reason: WireMiss? = nil) async throws -> FoundValue? {
         let found: FoundValue?
         var reason = reason
@@ -68,7 +68,7 @@ extension UntypedCache {
         return try await read(key, after: .undecodable)
     }
 
-    /// Writes a value. If it is too large, this removes the old value before throwing, so that reads do not return it as current.
+    /// Writes a value. If the value is too large, this removes the key and then throws, so that reads do not return the old value.
     package func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> WriteReceipt {
         let deadline = ClusterClock.monotonicNanoseconds + cluster.callTimeout
         do {
@@ -101,7 +101,7 @@ package struct KeyClient {
 
     package enum Attempt<Result> {
         case done(Result)
-        /// - Parameter error: The error to throw if this was the last attempt. Reads fall back on the loader instead.
+        /// - Parameter error: The error to throw if this was the last attempt. A read does not throw it, but falls back on the loader.
         case failed(CallerOperation.Event, (any Error)? = nil)
     }
 
@@ -226,8 +226,8 @@ extension PrimaryBackupCache {
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, callerCanLoad: Bool, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
         let loader: Request.Loader = callerCanLoad ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
-        // An owner without a loader may still be waiting for another caller's `getOrLoad`. So give it the full load timeout, and apply the
-        // shorter deadline only if it becomes unresponsive.
+        // An owner without a loader may still be slow, because it can be waiting for another caller's `getOrLoad`. So allow the full load
+        // timeout. The shorter request deadline applies only if the owner becomes unresponsive.
         var callTimeout = cache.remoteLoadTimeout
         if loader == .owner { callTimeout.silenceDeadline = deadline.nanoseconds }
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
@@ -249,7 +249,7 @@ extension PrimaryBackupCache {
         }
     }
 
-    /// Reads a key without loading it. This sends `readForUpdate`, because owners of every PeerCache version answer that without loading.
+    /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
     package func readCached(_ key: HashedKey) async throws -> FoundValue? {
         try await client.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
             step, routing, deadline -> KeyClient.Attempt<FoundValue?> in
@@ -288,7 +288,7 @@ extension PrimaryBackupCache {
         }
     }
 
-    /// Runs the local loader because no other peer can provide the value. If it fails, this returns an expired value from any replica.
+    /// Runs the local loader because no other peer can provide the value. If the loader fails, this returns a replica's expired value.
     private func loadLocally(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         do { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) } catch {
             guard let found = await expired(key) else { throw error }
@@ -320,7 +320,7 @@ extension PrimaryBackupCache {
         for replica in routing.replicas(key.hash, copies: cache.options.copies) where replica != unresponsive {
             var found: FoundValue?
             if replica == routing.me {
-                // The local replica is unusable if it has been disconnected from the owner for long, because it may have missed removals.
+                // If this peer has not been connected to the owner recently, it may have missed removals, so its own replica is unusable.
                 let isCurrent = owner.map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
                 if cache.owner.isLocalReplicaUsable(key.hash), isCurrent { found = cache.storedValue(key, orExpired: orExpired) }
             } else if case .value(let value, _, _) = await cluster.call(
@@ -346,7 +346,7 @@ extension PrimaryBackupCache {
         try await write(content, to: key, olderThan: nil)
     }
 
-    /// - Parameter written: `nil` for an ordinary write. For a journal replay, the journaled write's stamp. Only older entries are removed.
+    /// - Parameter written: `nil` for an ordinary write. A journal replay passes the journaled stamp, to remove only older entries.
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
             guard case .send(let owner) = step else { return .failed(.refused(hasSamePlacement: true), notServingError) }
@@ -427,9 +427,9 @@ extension PrimaryBackupCache {
                 + "of the two peers differ by that much.")
     }
 
-    /// Returns the failed attempt for a key that this peer owns but cannot serve right now.
-    /// During a takeover or while the ownership lease has lapsed, the caller retries. If this peer has not joined its cluster yet, the
-    /// caller does not retry, because `prepare` has already waited for that.
+    /// Returns a failed attempt for a key that this peer owns but cannot serve right now. The caller retries if a takeover is running or
+    /// the ownership lease has lapsed. It does not retry if this peer has not joined its cluster yet, because `prepare` has already waited
+    /// for the peer to join.
     func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
         guard cache.replicator.lease.hasLapsed else {

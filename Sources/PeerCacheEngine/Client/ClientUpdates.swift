@@ -70,7 +70,7 @@ extension PrimaryBackupCache {
         _ key: HashedKey, _ deadline: Deadline, wantsUpdateLock: Bool, _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> KeyClient.Attempt<Result> {
         let lockToken = await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock, until: deadline.nanoseconds)
-        // If the wait timed out, a transaction still has the key locked. Stop here, or `decide` could see only part of its writes.
+        // If the wait timed out, a transaction still has the key locked. Stop here, so that `decide` never sees a partial transaction.
         if cache.updateQueue.blocksWrite(of: key.bytes, updateLock: lockToken) { return notServing() }
         guard let versioned = await cache.owner.readForUpdate(at: key, updateLock: lockToken) else { return notServing() }
         // Release the key's update lock if we return without writing.

@@ -1,4 +1,4 @@
-/// The distinct, encoded keys of a batch read. It finds duplicates by their routing hash, because a `Set` would hash each key again.
+/// The distinct, encoded keys of a batch read. The list finds duplicates by routing hash, because a `Set` would hash each key again.
 @usableFromInline
 package struct KeyList: Sendable {
     /// The keys in the format of ``WireKeys``. Keys that exceed the size limit are included, but must not be sent.

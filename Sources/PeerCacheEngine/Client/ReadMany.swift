@@ -10,7 +10,8 @@ extension UntypedCache {
 
     /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
     /// - Parameters:
-    ///   - deadline: A monotonic time in nanoseconds. A new operation starts only if the time left is over twice the longest one so far.
+    ///   - deadline: A monotonic time in nanoseconds. Operations that might not finish by then are not started. Each is assumed to take
+    ///     twice as long as the slowest one so far.
     ///   - operation: The operation, which receives the index of a key.
     /// - Returns: The results with their indices, in no particular order.
     package func loadMany<Output: Sendable>(
@@ -185,7 +186,7 @@ extension PrimaryBackupCache {
         return missing
     }
 
-    /// Sends one request. If the response has no values, its keys are read one by one.
+    /// Sends one request. If the response has no values, the batch's keys stay unresolved and are later read one by one.
     /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
     private func send(_ batch: Batch, of owner: PeerID) async throws -> Response {
         var callTimeout = cache.remoteLoadTimeout

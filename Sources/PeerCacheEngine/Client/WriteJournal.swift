@@ -1,6 +1,6 @@
-/// Records this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner fails before
-/// that, the new owner may still have the key's old value. The journal then *replays* the write: it has ``PendingRemovals`` remove that
-/// value. The write may be lost, but the old value cannot reappear.
+/// Records this peer's writes until the keys' owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner fails first,
+/// the new owner may still have the key's old value. The journal then asks ``PendingRemovals`` to remove the old value, which is called
+/// *replaying* the write. The write may be lost, but the old value cannot reappear.
 package final class WriteJournal: Sendable {
     private struct State {
         var journal: CallerJournal
@@ -42,8 +42,8 @@ package final class WriteJournal: Sendable {
 
     /// Asks live owners how far they have replicated, and replays the writes of owners that are gone. Called every 100 ms and whenever the
     /// membership changes.
-    /// - Parameter wasDeclaredDead: If true, all entries are replayed, just as when this peer's lease lapses. This is a separate case
-    ///   because the other members can declare this peer dead before its lease lapses, if their connections to it are refused.
+    /// - Parameter wasDeclaredDead: Whether this peer was declared dead. If so, all entries are replayed, as if its lease had lapsed. The
+    ///   lease may still be valid, because members whose connections to this peer are refused can declare it dead early.
     package func tick(wasDeclaredDead: Bool = false) {
         let view = cluster.routing.view, generation = lease.generation
         let holdsLease = !wasDeclaredDead && (cluster.isObserver || lease.isHeld)

@@ -95,7 +95,7 @@ extension UntypedCache {
     /// The maximum bytes of keys and values in flight to replicas. A connection drops replicated writes if its queue grows too long.
     private static let maxUnacknowledgedBytes = 512 * 1024
 
-    /// Writes keys that this peer owns. Instead of waiting for an acknowledgement of each write, this waits once for each replica.
+    /// Writes keys that this peer owns. It sends many writes, and then waits for one response per replica instead of one per write.
     private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [UnwrittenPair] {
         var replicaIDs: [PeerID] = [], byteCount = 0, unwritten: [UnwrittenPair] = []
         for (position, index) in indices.enumerated() {
@@ -125,7 +125,7 @@ extension UntypedCache {
         return unwritten
     }
 
-    /// Waits until the replicas have received all earlier writes. Returns `false` if a replica is slow. It still gets the writes later.
+    /// Waits until the replicas have received all earlier writes. Returns `false` if a replica is slow, although the writes still arrive.
     private func waitForReplicas(_ replicaIDs: [PeerID]) async -> Bool {
         await withTaskGroup(of: Bool.self) { [cluster] group in
             for replica in replicaIDs {
@@ -137,7 +137,7 @@ extension UntypedCache {
         }
     }
 
-    /// Writes keys that another peer owns. The requests are sequential, because sending all at once would fill the connection's queue.
+    /// Writes keys that another peer owns. The requests are sent one at a time, so that they do not fill the connection's queue.
     private func send(
         _ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: RequestTimeout
     ) async -> [UnwrittenPair] {
@@ -173,8 +173,8 @@ extension UntypedCache {
                     continue
                 }
                 let key = pairs[index].key
-                // The response has only the batch's first stamp. That is enough, because it is newer than the key's previous entry and no
-                // newer than this write.
+                // The response contains only the stamp of the batch's first write. That stamp works for this key too, because it lies
+                // between the stamps of the key's old entry and its new one.
                 PrimaryBackupCache(cache: self).acknowledged(key, firstStamp, by: owner)
                 dropNear(key, below: nil)
                 pendingRemovals.discard(key, of: self, upTo: sequenceNumber)

@@ -1,11 +1,11 @@
 /// Links each cache to the cache that it replaces (`CacheOptions.replaces`), so that an invalidation of either applies to both.
 ///
-/// A peer learns a link from its own registration or from another peer's `introduce` request. This lets an instance that was built before
-/// the new cache existed invalidate it too.
+/// A peer learns a link from its own registration or from another peer's `introduce` request. An instance that runs an older build can
+/// therefore invalidate the new cache, even though its own code does not register that cache.
 package final class CacheLinks: Sendable {
     private struct Link {
         let replacedName: String
-        /// Whether invalidations are passed between the two caches. This starts once this peer knows both of them.
+        /// Whether invalidations are passed between the two caches. The link becomes active when this peer knows both caches.
         var isActive = false
     }
 
@@ -41,8 +41,8 @@ package final class CacheLinks: Sendable {
     }
 
     /// Activates the links whose two caches are both known. Called every 100 ms, and before each invalidation.
-    /// If this process invalidated entries in one cache before the link was active, the other cache missed those invalidations. It may
-    /// therefore have stale entries, so it is emptied once.
+    /// A cache may have stale entries if this process invalidated entries in its linked cache before the link was active. Such a cache is
+    /// emptied when the link is activated.
     func activateLinks() {
         for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
             guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil else { continue }

@@ -32,7 +32,7 @@ struct ClusterRemoval: Sendable {
     let send: @Sendable (Attempt, MemberRecord) async -> Bool
 
     /// Runs the removal and returns its stamp.
-    /// - Parameter earlier: The stamp of a completed run that is to be sent again.
+    /// - Parameter earlier: To send a completed removal again, the stamp that it returned.
     /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
     func run(repeating earlier: Stamp? = nil) async throws -> Stamp {
         if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).noOwnerError }

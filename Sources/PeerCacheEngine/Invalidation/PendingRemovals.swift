@@ -1,13 +1,13 @@
-/// Retries removals until an owner acknowledges them. They come from `Cache.invalidate(_:)` and from replays of the ``WriteJournal``. While
-/// a key's invalidation is pending, local reads ignore other peers' values for that key.
+/// Retries removals until an owner acknowledges them. The removals come from `Cache.invalidate(_:)` and from ``WriteJournal`` replays.
+/// While a key's invalidation is pending, local reads ignore other peers' values for that key.
 package final class PendingRemovals: Sendable {
     enum Item: Hashable, Sendable {
         case key(OwnedKey)
         /// A replay of a journaled write whose owner has crashed. It removes the key's entry if the entry is older than that write.
         case older(OwnedKey, than: Stamp)
-        /// The tags of the cache that are in `State.tags`.
+        /// A removal of the cache's pending tags, which are listed in `State.tags`.
         case tags(CacheIndex)
-        /// The whole cache, because too many of its keys were pending.
+        /// A removal of the whole cache. It replaces individual removals when too many are pending.
         case cache(CacheIndex)
 
         var cache: CacheIndex {
@@ -27,8 +27,8 @@ package final class PendingRemovals: Sendable {
     }
 
     private struct State {
-        /// The pending items, each with the sequence number from when it was last enqueued. If an item is enqueued again while an attempt
-        /// to remove it is running, the number changes and the item needs another attempt.
+        /// The pending items, each with the sequence number from when it was last enqueued. If an item is enqueued again while it is being
+        /// retried, the number changes. That shows that the item needs another attempt.
         var items: [Item: UInt64] = [:]
         /// The retry queue. `next` is consumed from its end, and then refilled from `queued`. Both may contain completed items.
         var next: [Item] = [], queued: [Item] = []
@@ -39,7 +39,7 @@ package final class PendingRemovals: Sendable {
     }
     private let state = Lock(State())
     private let count = Atomic(0), lastSequenceNumber = Atomic<UInt64>(0)
-    /// The memory limit for pending items. Above it, their caches are cleared instead.
+    /// The memory limit for pending items. If it is exceeded, the affected caches are cleared instead.
     private let bytesMax: Int
 
     private static let runningMax = 64
@@ -109,7 +109,7 @@ package final class PendingRemovals: Sendable {
     var sequenceNumber: UInt64 { lastSequenceNumber.load(ordering: .relaxed) }
 
     /// Drops a key's pending invalidation, because a later write has replaced the value.
-    /// - Parameter lastNumber: The sequence number from before the write. An invalidation that was queued after it stays pending.
+    /// - Parameter lastNumber: The sequence number from before the write. An invalidation with a higher number stays pending.
     package func discard(_ key: HashedKey, of cache: UntypedCache, upTo lastNumber: UInt64) {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned { return }
@@ -175,7 +175,7 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    /// Retries some of a cache's tags, and forgets those that have not been invalidated again in the meantime.
+    /// Retries a batch of a cache's pending tags. A tag stays pending if it is invalidated again during the retry.
     private func removeTags(of cache: UntypedCache) async throws {
         let batch = state.withLock { Array(($0.tags[cache.index] ?? [:]).prefix(Self.tagsPerRetry)) }
         try await cache.removeAll(tagged: batch.map(\.key), until: cluster.removalDeadline)

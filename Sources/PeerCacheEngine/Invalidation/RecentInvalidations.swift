@@ -1,7 +1,7 @@
 /// The keys that this process has invalidated most recently, with the stamps of their removals.
 ///
-/// A key's owner rejects stale values by itself, but a read can bypass the owner. It may share a local load, or reach a replica that missed
-/// the removal. Such reads check this table. Its size is fixed, so a new key overwrites any earlier key at the same position.
+/// A key's owner rejects stale values by itself, but a read can bypass the owner by sharing a local load or by asking a replica that missed
+/// the removal. Such reads check this table. The table has a fixed size, so a new key overwrites any earlier key at the same position.
 package final class RecentInvalidations: Sendable {
     package struct Entry: Sendable {
         package var stamp = Stamp.zero

@@ -1,8 +1,8 @@
 /// Forwards tag removals to peers that are joining, leaving or believed dead, because the caller of a removal does not contact them.
 ///
-/// Each new connection first receives the recent records of the ``TagRemovalLog`` (a *catch-up*), and then every removal that its peer
-/// would otherwise miss. Messages on a connection keep their order, so a slot's new owner has all of the previous owner's removals before
-/// it takes over the slot. The handoff of slots therefore does not have to deal with tags.
+/// The peer on a new connection first receives the recent records of the ``TagRemovalLog`` (a *catch-up*). After that, it receives every
+/// removal that it would otherwise miss. Messages on a connection keep their order, so a slot's new owner has all of the previous owner's
+/// removals before it takes over the slot. The handoff of slots therefore does not have to deal with tags.
 final class TagRemovalForwarder: Sendable {
     /// The number of recent records per cache to send to a peer with the legacy tag format, which needs one request for each record.
     private static let legacyCatchUpMax = 1024
@@ -13,13 +13,13 @@ final class TagRemovalForwarder: Sendable {
         var needsCatchUp = false
     }
 
-    /// A member that was declared dead and has not caught up since.
+    /// Tracks the removals missed by a member that was declared dead, until that member has caught up.
     private struct Absence {
-        /// The earliest clock value that a removal can have if it completed while the member was considered dead.
+        /// The clock value at which the member's catch-up starts. Older removals completed before the member was declared dead.
         let since: UInt64
         /// For each cache, the clock value of the latest removal that the member has missed.
         var missedThrough: [CacheIndex: UInt64] = [:]
-        /// For each cache, the clock value of the latest missed removal that the log has discarded and can therefore no longer send.
+        /// For each cache, the clock value up to which missed removals can no longer be sent, because the log has discarded them.
         var discardedThrough: [CacheIndex: UInt64] = [:]
     }
 
@@ -53,7 +53,7 @@ final class TagRemovalForwarder: Sendable {
     /// - Parameter recipients: The origin tags of the peers that the caller contacted.
     func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, except recipients: [UInt32]) {
         let recipients = Set(recipients), log = store.tagLog, latest = records.lazy.map(\.clock).max() ?? 0
-        // If the caller sent the removal to the absent member, do not count it as missed. Otherwise, a returning member could overflow its
+        // A removal that the caller sent to the absent member does not count as missed. Otherwise, a returning member could overflow its
         // own log while catching up, and would then make the rest of the cluster drop their values.
         state.withLock { state in
             for (id, var absence) in state.absences where !recipients.contains(id.originTag) {
@@ -100,8 +100,8 @@ final class TagRemovalForwarder: Sendable {
     private func catchUp(_ connection: PeerConnection) {
         let absence = state.withLock { $0.absences[connection.peer] }, isLegacy = connection.record.hasLegacyTags
         if isLegacy, absence == nil { return }
-        // Include removals from up to one tombstone lifetime before the other peer started. It needs them to reject stale values that other
-        // members may send.
+        // Start one tombstone lifetime before the other peer's start time. The other peer needs those removals to reject stale values that
+        // members may send to it.
         let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
         let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
         for cache in caches.all {

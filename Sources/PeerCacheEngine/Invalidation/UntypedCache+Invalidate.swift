@@ -1,7 +1,7 @@
 /// Removals that never fail. If one is not acknowledged, it is handed to ``PendingRemovals``, which retries it.
 extension UntypedCache {
     /// Removes a key, now or as soon as its owner can be reached.
-    /// - Parameter deadline: In monotonic nanoseconds. After it, the removal is only queued.
+    /// - Parameter deadline: When to stop waiting and queue the removal for retries, in monotonic nanoseconds.
     package func invalidate(_ bytes: [UInt8], until deadline: Int64 = .max) async {
         let startedAt = ClusterClock.monotonicNanoseconds
         defer { metrics.operations.record(.remove, since: startedAt) }
@@ -59,7 +59,7 @@ extension UntypedCache {
     package func isInvalidated(_ found: FoundValue, of key: HashedKey, by fence: InvalidationFence) -> Bool {
         if found.stamp < fence.keyStamp { return true }
         guard fence.hasPendingTags, found.source != .loaded else { return false }
-        // This peer has applied the removals itself, so its answers as the owner are current.
+        // If this peer owns the key, its stored value is current, because it has already applied the pending tag removals locally.
         if found.source == .own, votes == nil, cluster.routing.isOwned(key.hash) { return false }
         // A legacy owner does not report the tags of a value that it has just loaded.
         if found.tags.isEmpty { return loader != nil && cluster.hasLegacyTagMembers }

@@ -15,10 +15,10 @@ extension UntypedCache {
         if usesNear, cluster.hasLegacyTagMembers { near.markPossiblyStale(cache: index.value) }
     }
 
-    /// Describes a load that a reader can share even if tags have been removed since the load began.
+    /// Describes a load that a reader can share even if tags were removed after the load began.
     ///
-    /// A value's tags are unknown until its load ends, so they are checked then. If one of them was removed before the reader joined, the
-    /// reader waits for a newer load instead. All readers in that situation share the newer load, and no reader has to switch twice.
+    /// A value's tags are unknown until its load ends, so they are checked then. If one of the tags was removed before the reader joined,
+    /// the reader waits for a newer load instead. All readers in that situation share the newer load, and no reader has to switch twice.
     /// - Parameter makeMiss: Describes the load. It receives a stamp, and only loads that began after that stamp may be shared.
     func missCheckingTags(_ makeMiss: @escaping @Sendable (Stamp) -> SingleFlight.Miss) -> SingleFlight.Miss {
         var miss = makeMiss(.zero)

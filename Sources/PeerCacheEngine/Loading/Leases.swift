@@ -43,7 +43,7 @@ extension UntypedCache {
         return .found(try await load(key, by: loader, LoadKey(cache: index.value, bytes: key.bytes), replacing: nil))
     }
 
-    /// Loads a key whose owner has no loader, and sends the result to the owner, which stores it and passes it to its waiters.
+    /// Loads a key whose owner has no loader, and sends the result to the owner. The owner stores it and answers the waiting readers.
     package func load(_ key: HashedKey, under lease: LoadLease) async throws -> FoundValue? {
         guard let loader else {
             _ = await end(lease, of: key, .abandoned)
@@ -193,7 +193,7 @@ extension LoadLease.Outcome {
     var isAbandoned: Bool { if case .abandoned = self { true } else { false } }
     var isFailure: Bool { if case .failed = self { true } else { false } }
 
-    /// Converts the lease holder's error to an outcome. Cancellation and overload count as `abandoned`, so the next caller loads.
+    /// Converts the lease holder's error to an outcome. Cancellation and overload count as `abandoned`, so another caller loads the key.
     package init(_ error: any Error) {
         let hasNotRun = Task.isCancelled || error is CancellationError || error.coded?.underlying is TooManyLoads
         self = hasNotRun ? .abandoned : .failed(error)

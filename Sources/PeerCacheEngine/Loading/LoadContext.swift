@@ -1,13 +1,13 @@
 /// A task-local marker that tells a cache read that it is being made from inside a loader, whose result may be stored.
 ///
-/// Such reads bypass the near cache. A near-cache entry can be stale for a few milliseconds after an invalidation, but a value built from
-/// it would stay stale until it expires. These reads also must not deadlock with a batch load. See ``NestedBatchRead``.
+/// Such reads bypass the near cache. A near-cache entry is stale for only a few milliseconds after an invalidation, but a value computed
+/// from it would stay stale for its whole TTL. These reads also must not deadlock with a batch load. See ``NestedBatchRead``.
 package final class LoadContext: Sendable {
     /// How deeply this loader is nested in other loaders of this process. The outermost loader has depth 1.
     package let depth: Int
     /// The batcher that called the loader. It is set only for a batch loader, or for a `getOrLoad` closure inside a batch loader.
     package let batcher: ObjectIdentifier?
-    /// For a batch loader, the results of the unshared loads that its reads have caused (see ``PrivateLoads``). Otherwise `nil`.
+    /// The results of the private loads that a batch loader's reads have caused, or `nil` for other loaders. See ``PrivateLoads``.
     package let privateLoads: PrivateLoads?
     private let hasEnded = Atomic(false)
 

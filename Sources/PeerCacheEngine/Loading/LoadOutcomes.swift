@@ -49,7 +49,7 @@ extension UntypedCache {
 
     // MARK: Serving stale values
 
-    /// Returns the cached result that a load's waiters can get instead. An expired value is marked as not stored, so it is not near-cached.
+    /// Returns a cached result to serve instead of a load's result. An expired value is marked as not stored, so it is not near-cached.
     package func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
         switch keyHolder.cachedFallback(key, known: known) {
         case .value(let found):
@@ -102,8 +102,8 @@ extension UntypedCache {
 }
 
 extension KeyOwner {
-    /// Shortens the TTL of a value that was loaded within `sourceLag` of a removal. The database may not have received the write yet,
-    /// especially one from another region, so the value must be reloaded once the lag has passed.
+    /// Shortens the TTL of a value that was loaded within `sourceLag` after a removal. The database may not have received the write behind
+    /// that removal yet, especially if it was made in another region. The value must therefore be reloaded after the lag has passed.
     func limitedBySourceLag(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
         var removed = cache.store.clearWatermark(cache.index)
         if let info = key.withView(cache.storedInfo), info.isTombstone, !info.isAbsence { removed = max(removed, info.stamp) }

@@ -18,7 +18,7 @@ struct NestedBatchRead: Sendable {
     /// How deeply private loads may nest. Without a limit, a key that really depends on itself would recurse instead of failing with
     /// `.loadTimedOut`. The size of the largest running batch is added to the limit, because each key of a batch may depend on the next.
     private static let depthMax = 32
-    /// How long a batch loader that reads its own cache waits for keys owned by other peers before it also loads those keys itself.
+    /// How long a nested read waits for other peers before it starts a private load. This applies if a batch loader reads its own cache.
     private static let remoteDelay = Duration.milliseconds(100)
 
     /// Returns `nil` unless the cache has a batch loader and the current task belongs to a loader.
@@ -44,8 +44,8 @@ struct NestedBatchRead: Sendable {
         }
     }
 
-    /// Reads many keys. For keys that other peers own, a private load races the ordinary read. Locally owned keys are left out, because
-    /// ``read(_:callerCanLoad:)`` already does that when they miss. Doing it twice would double the loader calls at each level of nesting.
+    /// Reads many keys. For keys that other peers own, a private load races the ordinary read. Locally owned keys get their private load
+    /// from ``read(_:callerCanLoad:)`` if they miss. Starting another one here would double the loader calls at each level of nesting.
     func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let routing = cache.cluster.routing, indices = 0..<keys.count
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }

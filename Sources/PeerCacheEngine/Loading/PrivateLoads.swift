@@ -1,9 +1,9 @@
 /// Caches the results of the private (unshared, unstored) loads that one call of a batch loader causes. See ``NestedBatchRead``.
 ///
 /// Without this cache, a loader that reads each key's parent separately would load all ancestors again for every key. The results are never
-/// too old to reuse: only that one loader call sees them, and it took the leases for its keys before any private load began.
+/// too old to reuse, because only that one loader call sees them, and its leases were taken before any private load began.
 package final class PrivateLoads: Sendable {
-    /// Passes the cache down to a nested call of the batch loader, so that it can reuse the results. It is set during a private load.
+    /// During a private load, passes these results down to the nested call of the batch loader, which can reuse them.
     @TaskLocal package static var joining: PrivateLoads?
 
     private static let countMax = 4_096

@@ -32,7 +32,7 @@ package final class CacheMetrics: Sendable {
 package enum CacheCounter: Int, CaseIterable, Sendable {
     /// Reads served by the near cache, by the local store, and by another peer.
     case nearHits, ownHits, peerHits
-    /// Misses by `MissReason`, even if a load then found a value. `missedUntold` counts misses for which another peer gave no reason.
+    /// Misses by `MissReason`, even if a load then found a value. `missedUntold` counts the misses whose reason is unknown.
     case missedNeverHeld, missedExpired, missedEvicted, missedRemoved, missedTagged, missedUndecodable, missedLost, missedUntold
     /// Loader calls on this peer, calls that threw or timed out, and reads that shared a running load.
     case loads, loadErrors, coalescedWaits

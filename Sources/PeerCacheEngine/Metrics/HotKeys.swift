@@ -20,7 +20,7 @@ package final class HotKeys: Sendable {
     /// One in this many reads is sampled.
     static let sampling: UInt64 = 64
     package static let halfLifeSeconds = 30.0
-    /// Above this total (about 100,000 reads per second), only one in ``thinning`` samples is kept, and it stands for all of them.
+    /// Above this total (about 100,000 reads per second), only one in ``thinning`` samples is kept, with a proportionally higher weight.
     private static let thinningThreshold = 4_000_000.0
     private static let thinning = 8
 
@@ -34,7 +34,7 @@ package final class HotKeys: Sendable {
         if scrambled < .max / Self.sampling { add(Key(cache: cache, bytes: key), weight: Double(Self.sampling)) }
     }
 
-    /// Like ``read(_:_:)`` for each key of a batch. Unresolved keys are skipped, because they are counted when read individually.
+    /// Samples the keys of a batch, like ``read(_:_:)``. Unresolved keys are skipped, because they are counted when read individually.
     package func read(_ keys: KeyList, _ results: [BatchResult], _ cache: CacheIndex) {
         // Scramble twice. With one multiplication, batches of a fixed size would always be sampled at the same few indices.
         let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* 0x9E37_79B9_7F4A_7C15

@@ -1,5 +1,5 @@
-/// Keeps near caches coherent across peers. As an owner, it tracks which peers have near-cache entries for its keys and sends them
-/// invalidations. As a reader, it applies the invalidations that it receives.
+/// Keeps near caches coherent across peers. When this peer owns a key, it tracks which peers have the key in their near caches and sends
+/// them invalidations. When this peer reads a key, it applies the invalidations that it receives.
 ///
 /// An owner numbers the invalidations that it sends to each reader, and includes the latest number in its responses. A reader stops using
 /// all entries from an owner if it notices a gap in the numbers, loses the connection, or sees the owner replaced. If an owner is
@@ -73,7 +73,7 @@ package final class NearCoherence: Sendable {
         }
         if let displaced {
             counters.add(.sharersDisplaced)
-            // The directory dropped another key to make room. That key's readers would miss future writes, so invalidate it for them now.
+            // The directory dropped another key to make room. That key's readers would miss future writes, so invalidate their entries now.
             sendInvalidation(displaced.sharers, .key(hash: displaced.hash, below: Stamp(clock: clock.nextReading(above: 0), origin: .max)))
         }
         return receiver.number.load(ordering: .relaxed)
@@ -127,7 +127,7 @@ package final class NearCoherence: Sendable {
 
     // MARK: As reader
 
-    /// Returns whether a response may be near-cached. The owner must allow it, and all of its earlier invalidations must have arrived.
+    /// Returns whether a response may be near-cached. The owner must allow that, and the owner's earlier invalidations must have arrived.
     func mayCache(_ number: UInt64, from owner: PeerID) -> Bool {
         guard number != 0 else { return false }
         if receivedSequences.withLock({ $0[owner, default: InvalidationSequence()].recordResponse(number) }) { return true }
@@ -166,7 +166,7 @@ package final class NearCoherence: Sendable {
         invalidateEntries(peer)
     }
 
-    /// Sends a full invalidation to the readers that missed a message, once they are connected. Called every 100 ms.
+    /// Tells each connected reader that has missed an invalidation to drop all entries from this peer. Called every 100 ms.
     package func tick() {
         if isRepaired.exchange(false, ordering: .relaxed) { invalidateAll() }
         let view = table.routing.view

@@ -1,5 +1,5 @@
-/// Measures how often near-cache hits are stale. For a sample of hits, it asks the key's owner for the current stamp within about 100 ms. A
-/// hit was stale if that stamp shows a write made after the cached value but before the hit.
+/// Measures how often near-cache hits are stale. Within about 100 ms of a sampled hit, the sampler asks the key's owner for the current
+/// stamp. The hit was stale if the key was overwritten before the hit.
 ///
 /// A sample is ignored if the owner does not respond or has no entry. The result is approximate. Clock skew can make a hit just before a
 /// write count as stale. A stale hit goes unnoticed if the key is written again before the owner is asked.

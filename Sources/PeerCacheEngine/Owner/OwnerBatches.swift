@@ -38,7 +38,7 @@ extension KeyOwner {
         load(missing, items, request, usesNear: usesNear)
     }
 
-    /// Loads the keys that a `getMany` missed. It responds when all are loaded, or when another load might outlast the caller's deadline.
+    /// Loads the keys that a `getMany` missed, and then responds. It responds early if another load might outlast the caller's deadline.
     /// The caller then requests the keys that the response omits.
     private func load(_ missing: [(index: Int, key: HashedKey)], _ storedItems: BatchItems, _ request: CacheRequest, usesNear: Bool) {
         let callers = request.callers, reply = request.reply
@@ -80,8 +80,8 @@ extension KeyOwner {
     func serveWriteMany(_ request: CacheRequest, start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
         guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
-        // Track the batch as one write. The caller journals every key under the batch's first stamp, so if that stamp were reported as
-        // replicated in mid-batch, the caller would drop the later keys from its journal too early.
+        // Track the batch as one write, because the caller journals every key under the batch's first stamp. If that stamp were reported as
+        // replicated before the batch ends, the caller would drop the remaining keys from its journal too early.
         let bufferIndex = cache.writes.replication.beginWrite()
         defer { cache.writes.replication.endWrite(bufferIndex) }
         var first = Stamp.zero, skipped: [UInt8] = []
@@ -132,7 +132,7 @@ private struct BatchItems: Sendable {
     /// Appends the result of a load.
     /// - Parameters:
     ///   - near: The invalidation sequence number, or `nil` if the caller does not use its near cache.
-    ///   - hasLoader: Whether this peer has a loader. If not, a miss is reported as unloaded, because the caller may have one.
+    ///   - hasLoader: Whether this peer has a loader. If not, a miss is reported as unloaded, so that the caller can try its own loader.
     mutating func append(_ result: LoadResult, _ index: Int, near: UInt64?, hasLoader: Bool) {
         if let near { recordNearNumber(near: near) }
         switch result {

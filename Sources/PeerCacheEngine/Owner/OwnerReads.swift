@@ -1,7 +1,7 @@
 /// Implements the owner's side of a primary-backup cache (`Protocol.md, "Request handling on the owner"`).
 ///
-/// It handles local callers, other peers and other regions, but only while this peer serves the key's slot. This file contains the read
-/// path, up to the ``SingleFlight`` that shares a load among its readers.
+/// It handles requests from local callers, other peers and other regions, but only while this peer serves the key's slot. This file
+/// contains the read path, which passes misses to a ``SingleFlight`` so that readers share one load.
 package struct KeyOwner: KeyHolder {
     package let cache: UntypedCache
 
@@ -146,7 +146,7 @@ package struct KeyOwner: KeyHolder {
             cache.counters.add(.fillsForgotten)
             return false
         }
-        // Near caches may still have an older value, even though this peer has evicted it.
+        // Near caches may still have an older value, even if this peer has evicted its own copy.
         invalidateNearEntries(of: key, below: lease.stamp)
         send(content, of: key, stamp: lease.stamp, to: otherReplicas(key.hash))
         if writesBehind { cache.backingStore?.writeBehind(OwnedKey(key, of: cache), hash: key.hash, lease.stamp) }
@@ -230,7 +230,7 @@ extension UntypedCache {
     /// Returns whether a load can reach the data source, through the cache's loader or through a waiting caller.
     func canLoad(_ lease: Stamp) -> Bool { loader != nil || loads.canGrantLease(lease) }
 
-    /// Loads a key from the data source. Callers that can load it themselves are tried first, and then the cache's loader.
+    /// Loads a key from the data source. Waiting callers that can load the key themselves are tried first, and then the cache's loader.
     /// - Parameters:
     ///   - stamp: The stamp under which the result is stored. The default is `lease`.
     ///   - old: Looks up the value that is being replaced. It is called only if that value is needed.
@@ -264,7 +264,7 @@ extension UntypedCache {
 
     /// Runs a load, and stores its result if it is eligible.
     /// - Parameters:
-    ///   - checksResult: Whether to cache an absence, and to fail the load if its source version is older than the stored value's.
+    ///   - checksResult: If true, an absence is cached, and the load fails if its source version is older than the stored value's.
     ///   - load: Produces the result, or returns `nil` if too many loaders are running.
     package func storeLoadResult(
         _ key: HashedKey, _ stamp: Stamp, checksResult: Bool, since startedAt: Int64, fill: (Content) async -> Bool,

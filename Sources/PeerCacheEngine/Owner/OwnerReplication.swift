@@ -17,8 +17,8 @@ extension KeyOwner {
     /// Like ``send(_:of:stamp:to:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
     func sendTracked(_ content: Content, of key: HashedKey, _ stored: Stored, _ bufferIndex: Int) {
         if content.large != nil {
-            // A large value is sent in chunks, and ``ReplicationTracker``'s check could arrive before the last one. So wait for the
-            // replicas to acknowledge this write instead.
+            // A large value is sent in chunks, and ``ReplicationTracker``'s check could overtake the last chunk. So wait for the replicas
+            // to acknowledge this write instead.
             let isStarted = cluster.tasks.start {
                 let timeout = cluster.requestTimeout, others = stored.others
                 _ = await replicateAndWait(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
@@ -31,7 +31,7 @@ extension KeyOwner {
         cache.writes.replication.endWrite(bufferIndex)
     }
 
-    /// Sends a write to the replicas, and waits until `count` of them have it or a newer entry. Returns `false` if too few do in time.
+    /// Sends a write to the replicas, and waits until `count` of them have the write or a newer entry. Returns whether they did in time.
     func replicateAndWait(
         _ content: Content, of key: HashedKey, stamp: Stamp, by count: Int, of replicas: [PeerID], within timeout: Duration
     ) async -> Bool {
@@ -54,8 +54,8 @@ extension KeyOwner {
         let response = await cluster.call(
             replica, cache.message(.replicate(stamp), key: key.bytes, content: content), timeout: RequestTimeout(timeout))
         switch response {
-        // A small write may still arrive, and ``ReplicationTracker`` will check that. It cannot check a large write, because its request
-        // could overtake the value's chunks.
+        // A small write may still arrive, and ``ReplicationTracker`` will check that. The tracker cannot check a large write, because the
+        // check could overtake the value's chunks.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
             cache.writes.replication.sent(key.hash, to: replica)
         default:
@@ -68,8 +68,8 @@ extension KeyOwner {
         return false
     }
 
-    /// Returns whether the value has expired, so that replicas need not keep it. A value counts as expired 128 ms early: 64 ms because
-    /// stores can expire values that much too soon, and 64 ms for clock skew between peers.
+    /// Returns whether the value has expired, so that replicas need not keep it. The check has a margin of 128 ms, because a store can
+    /// expire a value 64 ms too early and the peers' clocks can differ by another 64 ms.
     private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
         return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick().later(by: 1)) == nil

@@ -6,10 +6,10 @@ extension KeyOwner {
     static let maxForwardedReads = 256
     private static let forwardedReadTimeout = RequestTimeout(.milliseconds(250))
 
-    /// Reads a key from the member that its slot is being fetched from. This may be called on an event loop.
+    /// Reads a key from the member that is transferring the key's slot to this peer. This may be called on an event loop.
     ///
-    /// - Parameter completion: Receives the value, or `nil` if the read failed or missed. After `nil`, the slot moves to the front of the
-    ///   transfer queue and the read must be retried, because a key can be loaded only once its slot has arrived.
+    /// - Parameter completion: Receives the value, or `nil` if the read failed or missed. In that case the slot moves to the front of the
+    ///   transfer queue. The caller must retry the read, because a key cannot be loaded until its slot has arrived.
     func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (FoundValue?) -> Void) {
         let replicator = cache.replicator
         @Sendable func complete(_ found: FoundValue?) {

@@ -44,7 +44,7 @@ extension KeyOwner {
     /// Reads a key at the start of an update, without loading it. Returns `nil` if this peer does not serve the key's slot.
     /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
     package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0) async -> VersionedValue? {
-        // Read the stamp before the value. If it is unchanged when the update is written, no other write came in between.
+        // Read the stamp before the value. If the stamp is unchanged when the update is written, no other write came in between.
         let latestStamp = cache.knownStamp(key)
         if cache.replicator.admitRequest(for: key.hash, cluster.routing) {
             if let found = cache.storedValue(key) {

@@ -44,7 +44,7 @@ extension KeyOwner {
         /// time. Otherwise, an owner that resumes after a pause would apply old requests and overwrite writes that its successor has
         /// acknowledged.
         package var deadlineMilliseconds: UInt64?
-        /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
+        /// The time at which a remote caller began this attempt. It is zero if the ``WriteFence`` does not apply to the write.
         var start = Stamp.zero
         /// For an update, the state of the key from which the new value was computed.
         package var versionedValue: VersionedValue?
@@ -81,11 +81,11 @@ extension KeyOwner {
 
     /// Performs a write, and waits for as many replica acknowledgements as it needs.
     /// - Parameter deadline: The deadline of a caller in this process.
-    /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged it, or if the lease lapsed meanwhile.
+    /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged the write, or if the lease lapsed meanwhile.
     package func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = cache.replicator.lease.generation
-        // Start tracking the write only once it can be stored, and stop before waiting for the tier. While a write is tracked, no later
-        // write can be reported as replicated.
+        // While a write is tracked, no later write can be reported as replicated, so keep that time short. Start tracking after waiting for
+        // the key's lock, and stop before waiting for the tier.
         var bufferIndex: Int?
         defer { if let bufferIndex { cache.writes.replication.endWrite(bufferIndex) } }
         let stored = await cache.updateQueue.write(
@@ -102,8 +102,8 @@ extension KeyOwner {
             let isConfirmed = await replicateAndWait(
                 write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
             guard isConfirmed || !isRequired else { throw unacknowledgedError }
-            // Some replicas have not confirmed the write, so keep tracking it. This peer and the replicas that did confirm it could be on
-            // the minority side of a partition without knowing it yet.
+            // Some replicas have not confirmed the write, so keep tracking it. It could still be lost, because the peers that have it may
+            // be on the minority side of a partition without knowing it yet.
             if !isConfirmed || count < stored.others.count {
                 if let bufferIndex { cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others) }
                 if write.deadlineMilliseconds == nil { cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me) }
@@ -120,7 +120,7 @@ extension KeyOwner {
         return stored
     }
 
-    /// Performs a write without waiting for the replicas, so it can run on an event loop. ``ReplicationTracker`` verifies that it arrives.
+    /// Performs a write without waiting for the replicas, so this can run on an event loop. ``ReplicationTracker`` verifies delivery.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         if cache.options.copies == 1 { return store(write, to: key) }
         // Begin tracking before the stamp is created. Otherwise, the tracker could report that stamp as replicated too early.

@@ -2,7 +2,7 @@
 ///
 /// A new owner serves a slot only after the previous owner has adopted the new placement. A peer therefore closes this gate before it
 /// adopts a placement. While the gate is closed, the peer grants no new locks and waits for existing locks to be released or to expire.
-/// Locks expire early during this wait, because a large transaction has a long lease and would otherwise delay all takeovers.
+/// Locks expire early during this wait, because a large transaction could otherwise hold them for long and delay all takeovers.
 package final class PlacementGate: Sendable {
     /// How long a closed gate waits for locks, in nanoseconds.
     package struct Timeouts {
@@ -31,13 +31,13 @@ package final class PlacementGate: Sendable {
 
     init(clock: ClusterClock, caches: CacheRegistry) { (self.clock, self.caches) = (clock, caches) }
 
-    /// Check this after locking a key. If the gate closes concurrently, either the caller sees that, or ``whileClosed(_:)`` sees the lock.
+    /// Check this after locking a key. If the gate closes at the same time, the caller sees `true` or ``whileClosed(_:)`` sees the lock.
     package var isClosed: Bool { state.withLock { $0.isClosed } }
 
-    /// Whether the placement is changing, or has changed since `stamp`.
+    /// Whether the placement is changing, or has changed after `stamp` was created.
     package func hasChanged(since stamp: Stamp) -> Bool { state.withLock { $0.isClosed || $0.openedAt > stamp.clock } }
 
-    /// Calls `adopt` when no key is locked at this peer, or when the task is cancelled. Only one task may call this at a time.
+    /// Waits until no key is locked at this peer or the task is cancelled, and then calls `adopt`. Only one task may call this at a time.
     func whileClosed(_ adopt: () -> Void) async {
         state.withLock { $0.isClosed = true }
         await waitForLocks()

@@ -10,7 +10,7 @@ package final class ReplicationTracker: Sendable {
     /// The clock reading up to which all of this peer's writes have been replicated.
     var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }
 
-    /// Starts tracking a write that its caller may journal. Call this before creating the write's stamp, and pass the result to `endWrite`.
+    /// Starts tracking a write that may be journaled. Call this before creating the write's stamp, and pass the result to `endWrite`.
     package func beginWrite() -> Int { progress.withLock { $0.beginWrite() } }
 
     /// Records the replicas that a write is about to be sent to.

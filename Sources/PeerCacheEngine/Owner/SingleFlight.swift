@@ -65,7 +65,7 @@ package final class SingleFlight: Sendable {
         var canLoad = false
         /// Finds or loads the value, and stores it. For a primary-backup cache, this calls `KeyOwner.findOrLoad`.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
-        /// Returns a new load for the waiter to join if the loaded value is too old for that waiter, and otherwise `nil`.
+        /// Checks whether the loaded value is too old for the waiter. If so, it returns another load to join, and otherwise `nil`.
         var retryIfStale: (@Sendable (LoadedValue) -> Miss?)?
     }
 
@@ -86,7 +86,7 @@ package final class SingleFlight: Sendable {
         var waiting: [WaiterID: Waiting] = [:]
         var grants: [Stamp: GrantedLease] = [:]
         var tasks: [Stamp: UInt64] = [:]
-        /// The last waiter ID, which also serves as a lease number. It starts from the clock, so that a cache that is registered again does
+        /// The last waiter ID. Waiter IDs also serve as lease numbers. They start at the current time, so that a re-registered cache does
         /// not reuse the number of a lease that is still held.
         var lastWaiterID = WaiterID(ClusterClock.monotonicNanoseconds)
         var isStopped = false
@@ -120,7 +120,7 @@ package final class SingleFlight: Sendable {
 
     // MARK: Waiters
 
-    /// Joins the running load of a key or starts one. `waiter` is called once, on any thread, possibly before this returns.
+    /// Joins the running load of a key or starts one. `waiter` is called exactly once, on any thread, possibly before this returns.
     /// - Returns: The ID with which the wait can be abandoned.
     @discardableResult
     func join(_ miss: Miss, waiter: @escaping Waiter) -> WaiterID {
@@ -202,7 +202,7 @@ package final class SingleFlight: Sendable {
     }
 
     /// Sets a soft timeout, after which the waiter receives a fallback result. The load continues if `continuesWithoutWaiters` is set.
-    /// - Parameter fallback: Returns the fallback result, or `nil` if there no longer is one, in which case the waiter keeps waiting.
+    /// - Parameter fallback: Returns the fallback result. If it returns `nil`, the waiter keeps waiting.
     package func setSoftTimeout(_ id: WaiterID, to softTimeout: Duration, else fallback: @escaping @Sendable () -> LoadResult?) {
         let timeOut = { @Sendable [self] in
             guard state.withLock({ $0.waiting[id] != nil }), let result = fallback() else { return }

@@ -68,7 +68,7 @@ package final class UpdateQueue: Sendable {
         return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
-    /// Releases a lock and grants the key to the next waiter, or dequeues the request if it is still waiting. Repeated calls are ignored.
+    /// Releases a lock and grants it to the next waiter. A request that is still waiting is cancelled instead. Repeated calls are ignored.
     package func release(_ key: [UInt8], _ lockToken: UInt64) {
         guard lockToken != 0 else { return }
         var abandoned: Waiter?
@@ -125,7 +125,7 @@ package final class UpdateQueue: Sendable {
         if blocksRead(of: key) { release(key, await acquireUpdateLock(key, isWanted: false)) }
     }
 
-    /// Queues a write behind the key's lock, and calls `body` before the next transaction gets it.
+    /// Queues a write behind the key's lock, and calls `body` before the next transaction gets that lock.
     ///
     /// If the deadline passes first, `body` runs while the key is still locked, so it must check ``blocksWrite(of:updateLock:)``.
     package func write<Result>(_ key: [UInt8], updateLock: UInt64?, until deadline: Int64 = .max, _ body: () -> Result) async -> Result {
@@ -204,7 +204,7 @@ package final class UpdateQueue: Sendable {
 package struct KeyLock: Sendable {
     /// How long a lock outlives its ``deadline``. The transaction computes and writes its result in this time.
     package static let graceNanoseconds: Int64 = 2_000_000_000
-    /// How long after the deadline a caller still waits for a response, because the owner checks for timeouts only every 100 ms.
+    /// How long a caller keeps waiting for a response after the deadline. This is needed because the owner checks timeouts every 100 ms.
     package static let replyNanoseconds: Int64 = 500_000_000
 
     /// Identifies the transaction. Its writes carry the token in their `updateLock` field.

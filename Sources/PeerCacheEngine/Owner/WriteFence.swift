@@ -18,7 +18,7 @@ final class WriteFence: Sendable {
 
     // MARK: At the caller
 
-    /// Sends one attempt of a write. If there is no response, its start time becomes the fence that later attempts carry.
+    /// Sends one attempt of a write. If there is no response, the attempt's start time becomes the fence that later attempts carry.
     /// - Parameter send: Sends the request, which must carry the given start time and fence.
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
         let startStamp = clock.nextReading(above: 0)

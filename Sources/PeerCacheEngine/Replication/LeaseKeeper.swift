@@ -132,8 +132,8 @@ package final class LeaseKeeper: Sendable {
         let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
         for voter in voters {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
-            // Bypass the request limit, because reads that wait for a stalled data source can use it up. Renewals cannot pile up, because
-            // each has a deadline.
+            // Bypass the request limit, because reads that wait for a stalled data source could exhaust that limit. Renewals cannot pile
+            // up, because each has a deadline.
             connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in
                 // A peer running commit a5176cb does not know this request, but its answer still shows that it is reachable.
                 if response.status == .ok || response.status == .unsupported {

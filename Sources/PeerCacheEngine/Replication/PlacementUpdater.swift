@@ -2,7 +2,7 @@
 package final class PlacementUpdater: Sendable {
     /// The most replicas that an entry can have, including the owner's.
     package static let copiesMax = 7
-    /// The number of copies to assume while this peer has no primary-backup cache. Such a peer still holds slots, for other peers' caches.
+    /// The number of copies to assume if this peer has no primary-backup cache. Such a peer still holds slots of other peers' caches.
     package static let defaultCopies = 2
 
     private let lock = Lock(())
@@ -28,7 +28,7 @@ package final class PlacementUpdater: Sendable {
         return try? Placement.build(members: members, digest: view.digest, ranks: Self.copiesMax)
     }
 
-    /// Builds the placement for a member list, and passes it to the replicator before publishing it to requests.
+    /// Builds the placement for a member list. The replicator receives the placement before any request can use it.
     /// - Returns: Whether the placement has changed.
     @discardableResult
     package func update(view: MembershipView) -> Bool {
@@ -45,8 +45,8 @@ package final class PlacementUpdater: Sendable {
         }
     }
 
-    /// Reapplies the placement after a cache was registered, because that cache may need more replicas than the existing ones.
-    /// - Parameter isStrict: Whether the cache is strict. Only then are the voters updated, which briefly stops them from voting.
+    /// Reapplies the placement after a cache was registered, because that cache may need more replicas than the existing caches.
+    /// - Parameter isStrict: Whether the new cache is strict. The voters are updated only in that case, because it briefly stops voting.
     package func cachesChanged(isStrict: Bool) {
         // A peer that is not listening yet will place all of its caches when it starts.
         guard cluster.lifecycle.transport != nil else { return }
@@ -125,8 +125,8 @@ package final class PlacementUpdater: Sendable {
         }
     }
 
-    /// Tells waiting operations when this peer has joined, which is once discovery has finished and the placement includes all peers found.
-    /// An observer counts as joined whenever it knows a peer that holds slots, so for an observer this runs until it is cancelled.
+    /// Notifies waiting operations when this peer has joined, meaning that discovery is done and the placement includes all peers found.
+    /// An observer counts as joined only while it knows a peer that holds slots, so on an observer this method runs until it is cancelled.
     package func followDiscovery(_ transport: PeerTransport) async {
         guard cluster.isObserver else {
             let hasJoined = await cluster.changes.wait {

@@ -53,8 +53,8 @@ extension Replicator {
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         var modes: [Slot: BatchMode] = [:]
         let applied = state.withLock { state -> TransferBatchResult? in
-            // Check that the routing table has caught up with the machine, which gets each placement slightly earlier. The table determines
-            // which caches this peer replicates.
+            // The routing table determines which caches this peer replicates, but it gets each placement slightly later than the machine.
+            // So check that the table has caught up.
             guard cluster.routing.digest == placement else { return nil }
             modes = state.machine.batchModes(of: call)
             return batch.withUnsafeReadableBytes { slotExchange.apply($0, request: pull, modes: modes) }
@@ -95,8 +95,8 @@ extension Replicator {
             cache.applyReplicated(found, as: hashedKey, ttl: ttl)
             return found.bytes.readableBytes
         }
-        // The value was not fetched, so raise the watermark to reject older writes that arrive late. If the peer did not respond, stay just
-        // below the value's stamp, so that the value itself can still be stored later.
+        // The value was not fetched, so raise the watermark to reject older writes that arrive late. If the other peer did not respond,
+        // keep the watermark just below the value's stamp, so that the value itself can still be stored later.
         let watermark = if case .unknown = fetched { stamp.predecessor } else { stamp }
         store.raiseWatermark(for: cache.id(hash), to: watermark)
         key.bytes.withUnsafeBytes { bytes in
@@ -108,8 +108,8 @@ extension Replicator {
     }
 
     /// Runs an anti-entropy comparison. `body` must skip the slots for which `isComparable` returns `false`.
-    /// - Returns: `nil` if `body` skipped a slot on which this peer votes for a strict cache. The comparison must then be repeated. A
-    ///   skipped slot is normally repaired by a transfer, but transfers cover only primary-backup caches.
+    /// - Returns: `nil` if the comparison must be repeated because `body` skipped a slot on which this peer votes. A transfer normally
+    ///   repairs a skipped slot, but transfers do not cover strict caches.
     func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
         let votes = caches.all.compactMap(\.votes), digest = cluster.routing.digest
         var hasSkippedVote = false

@@ -25,8 +25,8 @@ extension Replicator {
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PayloadDecoder.pull(message.body)
                 guard isTakeover else { return send(pull, reply, withExpired: withExpired) }
-                // Send only slots that ``ReplicaMachine`` holds. If this peer stores a slot only for strict caches, the requester would
-                // wrongly conclude that the primary-backup caches are empty there.
+                // Send only slots that ``ReplicaMachine`` holds. Other slots contain only the entries of strict caches, so the requester
+                // would wrongly conclude that the primary-backup caches are empty there.
                 callers.offload(reply.connection) { [self] in
                     func sendable() -> PullRequest? {
                         state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }

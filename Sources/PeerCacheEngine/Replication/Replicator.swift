@@ -9,7 +9,7 @@ package final class Replicator: Sendable {
 
     /// Inputs from event loops, which must not wait for the machine's lock.
     private struct Inbox {
-        /// For each replica, the slots in which a write could not be sent to it. The order does not matter.
+        /// For each replica, the slots in which it has missed a write. The order does not matter.
         var misses: [PeerID: SlotSet] = [:]
         var demanded = SlotSet()
         /// Calls that could not be started because too many tasks were running.
@@ -212,14 +212,14 @@ package final class Replicator: Sendable {
     /// Like ``isServing(_:)``, with the shorter lease that applies to writes.
     func acceptsWrites(_ hash: UInt64) -> Bool { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing }
 
-    /// Like ``isServing(_:)``, but if this peer is still taking over the slot, also fetches that slot next, ready for a retry.
+    /// Like ``isServing(_:)``. If this peer is still taking over the slot, it also prioritizes that slot, so that a retry can succeed.
     package func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
         let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
         if admission == .takingOver { prioritize(Slot(hash: hash)) }
         return admission == .admitted
     }
 
-    /// Reports recently read keys to the replicas. A notice that cannot be sent is dropped, because busy keys appear in the next one too.
+    /// Reports recently read keys to the replicas. A report that cannot be sent is dropped, because hot keys appear in the next report too.
     func sendRecentReads() {
         let routing = cluster.routing, caches = caches.byIndex
         for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.options.copies ?? 1 }) {

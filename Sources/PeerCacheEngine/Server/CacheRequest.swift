@@ -15,12 +15,12 @@ package struct CacheRequest {
     package var key: HashedKey { HashedKey(bytes: Array(message.key), hash: hash) }
     package var reply: Reply { message.reply }
 
-    /// Responds with the stored value. Returns `false` without responding if there is none, or if `isStillValid` fails when the value is read.
+    /// Responds with the stored value. Returns `false` without responding if there is no value or `isStillValid` returns `false`.
     /// - Parameters:
     ///   - usesNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
     ///   - onlyIfSmall: Whether to treat a value that would be sent in chunks as missing.
     ///   - refreshes: Whether to refresh the value if it is due.
-    ///   - missStatus: The status to send if a large value disappears, or `isStillValid` fails, before the value is copied.
+    ///   - missStatus: A large value is copied later. This status is sent if the value is gone by then, or if `isStillValid` fails then.
     package func respondWithStoredValue(
         usesNear: Bool = false, orExpired: Bool = false, onlyIfSmall: Bool = false, refreshes: Bool = false,
         else missStatus: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
@@ -78,7 +78,7 @@ package struct CacheRequest {
 }
 
 extension UntypedCache {
-    /// Answers with a large stored value. It is copied only when the connection has room for it, and not on the event loop.
+    /// Answers with a large stored value. The value is copied off the event loop, and only when the connection has room for it.
     func respondWithLargeValue(
         _ key: HashedKey, byteCount: Int, _ reply: Reply, usesNear: Bool, orExpired: Bool = false, withTags: Bool, miss: WireMiss? = nil,
         else missStatus: ResponseStatus, if isStillValid: @escaping @Sendable () -> Bool = { true }

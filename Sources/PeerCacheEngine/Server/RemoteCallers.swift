@@ -161,7 +161,7 @@ package final class RemoteCallers: Sendable {
     }
 
     /// Removes a lease that a caller has ended, or returns `nil` if the connection has no such lease.
-    /// - Returns: The ``SingleFlight`` that granted the lease. It differs from `cache.loads` if the cache has since been re-registered.
+    /// - Returns: The ``SingleFlight`` that granted the lease. It differs from `cache.loads` if the cache was re-registered meanwhile.
     func removeLease(_ number: UInt64, of cache: UntypedCache, _ connection: PeerConnection) -> SingleFlight? {
         let id = LeaseID(cache: cache.index, number: number)
         return callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }?.cache.loads
@@ -181,7 +181,7 @@ package final class RemoteCallers: Sendable {
             ])
     }
 
-    /// Serves a request that may have to wait in a task, or rejects it if too many are already waiting.
+    /// Starts a task to serve a request that may have to wait, or rejects the request if too many are already waiting.
     /// - Parameter tasks: The owner of the new task. The default is the cluster's.
     /// - Returns: `false` if the request was rejected.
     @discardableResult

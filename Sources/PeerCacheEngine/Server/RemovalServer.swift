@@ -50,8 +50,8 @@ struct RemovalServer: Sendable {
         if let cache = caches[message.cache] {
             let records = tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
             cache.removeLocally(records)
-            // A legacy request does not list its recipients, so forward it to all non-legacy peers. Skip that if it has no placement, which
-            // means that it was itself forwarded.
+            // A legacy request does not list its recipients, so forward it to all non-legacy peers. A request without a placement has
+            // already been forwarded, so do not forward it again.
             if scope.placement != 0 { tagForwarder.forward(records, of: cache) { !$0.record.hasLegacyTags } }
             relay(tags: tags, in: cache, upTo: stamp, scope, reply)
         } else {

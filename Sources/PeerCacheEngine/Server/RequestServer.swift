@@ -41,7 +41,7 @@ struct RequestServer: MessageHandler {
     private static func serve(_ request: CacheRequest) {
         let owner = request.cache.owner
         switch request.message.request {
-        // During a deploy, a strict cache can receive this request from a peer that still runs it as a primary-backup cache.
+        // A strict cache can receive this request during a deploy, from a peer on which the cache is still primary-backup.
         case .removeOlder(let stamp): owner.serveRemoval(request, olderThan: stamp)
         case _ where request.cache.votes != nil: request.cache.votes?.serve(request)
         case .get(let loader, _, let usesNear): owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
