@@ -4,7 +4,8 @@ package import PeerCacheEngine
 package final class CacheTier: BackingStore {
     package let tier: Tier
     package let keyFormat: TierKeyFormat
-    /// When this peer registered the cache. Before this time it wrote no entries, and since this time it has seen every `removeAll`.
+    /// When this peer registered the cache. If the store has no watermark for the cache, this stamp can serve as one. That is safe because
+    /// this peer has seen every later `removeAll`, and it wrote no entries earlier.
     package let registeredAt: Stamp
 
     package init(_ tier: Tier, cache: String) {
@@ -44,7 +45,8 @@ package final class CacheTier: BackingStore {
     // MARK: Reads
 
     /// Looks up a missing key in the tier, and caches a hit as if it had been loaded. The value gets the stamp of the load's lease, so that
-    /// a write or removal during the lookup wins. Its original stamp could also be rejected for being below the eviction watermark.
+    /// a write or removal during the lookup wins. The value's original stamp is also unsuitable because it may be below the eviction
+    /// watermark.
     package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough {
         let cache = owner.cache
         guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
@@ -77,7 +79,7 @@ package final class CacheTier: BackingStore {
 }
 
 extension Tier {
-    /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or its copy of the key may be stale.
+    /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or may have a stale record.
     package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierKeyFormat) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
@@ -93,7 +95,7 @@ extension Tier {
             return nil
         }
         let storedWatermark = TierWatermark(values[1], in: expected.datasetID)
-        // The store has lost the watermark, or other peers have replaced it after finding an older dataset. Recheck at the next tick.
+        // Recheck the watermark at the next tick. Either the store has lost it, or other peers found an older dataset and replaced it.
         if storedWatermark == nil || storedWatermark != expected.watermark { state.withLock { $0.nextWatermarkCheck = .min } }
         guard let watermark = storedWatermark ?? (values[1] == nil ? expected.watermark : nil) else { return nil }
         guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }

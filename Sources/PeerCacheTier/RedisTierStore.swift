@@ -148,8 +148,8 @@ package final class RedisTierStore: TierBackend {
 
     static let replicationIDSeparator = " master_replid:"
 
-    /// Derives the dataset ID from `INFO`. The `run_id` differs between servers and changes on restart. That is not enough, because a
-    /// server that was briefly a replica keeps its `run_id` but now has another server's data. The replication ID detects that case.
+    /// Derives the dataset ID from the `run_id` and the replication ID in `INFO`. The `run_id` differs between servers and changes on
+    /// restart. The replication ID detects a server that was briefly a replica, which keeps its `run_id` but now has another server's data.
     package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
         if mode(info) == "sentinel" { throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)") }
         // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
@@ -196,8 +196,8 @@ package final class RedisTierStore: TierBackend {
     // MARK: Writing
 
     /// A Lua script that stores a record unless a newer one exists. It returns 1 if it stored the record, 0 if a newer one exists, and 2 if
-    /// the server is full. Stamps are compared byte by byte, because Lua's string comparison depends on the server's locale. If the server
-    /// is full, the script deletes the old record, which is allowed even then, and writes a tombstone in its place.
+    /// the server is full. A full server still allows deletes, so the script then deletes the old record and writes a tombstone in its
+    /// place. Stamps are compared byte by byte, because Lua's string comparison depends on the server's locale.
     private static let script = """
         local key, new, life = KEYS[1], ARGV[1], ARGV[2]
         local old = redis.call('GETRANGE', key, 1, 12)

@@ -10,7 +10,7 @@ extension Tier {
         let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
         let (old, outage) = state.withLock { (exchange(&$0.routing, with: routing), $0.link.outage(at: now)) }
         guard let old, old.digest != routing.digest, !old.placement.isEmpty, routing.myIndex != nil else { return }
-        // Resend everything since the last store outage began, if there was one. Add ten seconds for writes that were still in flight.
+        // Resend everything from the start of the last store outage, if there was one. Add ten seconds for writes that were in flight.
         let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds
         let since = clock > age ? clock - age : 0
         _ = tasks.start {

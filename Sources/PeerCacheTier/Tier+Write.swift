@@ -54,7 +54,7 @@ extension Tier {
                 }
                 // A watermark from another dataset only needs to be replaced, because that dataset's entries are invalid anyway. If there
                 // is no watermark at all, the store may have evicted one that recorded a `removeAll`. To keep removed entries from coming
-                // back, trust only the entries written since this peer registered the cache.
+                // back, trust only the entries written after this peer registered the cache.
                 let watermark =
                     known
                     ?? TierWatermark(
@@ -135,9 +135,9 @@ extension Tier {
         return await write(entries)
     }
 
-    /// Builds the record for a changed key. If this peer has no value for the key, the record is a tombstone. Its stamp is just below the
-    /// change's stamp, so that it does not replace the new value if the store already has it. Tagged values are also written as tombstones,
-    /// because the store cannot tell whether one of their tags has been removed.
+    /// Builds the record for a changed key. If this peer has no value for the key, the record is a tombstone. The tombstone's stamp is just
+    /// below the change's stamp, so that it cannot replace a new value that the store already has. Tagged values are also written as
+    /// tombstones, because the store cannot tell whether one of their tags has been removed.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
         guard let found = cache.storedValue(change.hashedKey), found.tags.isEmpty else {
@@ -162,9 +162,9 @@ extension Tier {
         return await overwriteFutureStamps(refused)
     }
 
-    /// Handles writes that the store rejected because it has a record with a higher stamp. Usually another owner wrote that record, and it
-    /// stays. But a stamp in the future means that the cluster has restarted with an earlier clock, so the write is repeated with a higher
-    /// stamp.
+    /// Handles writes that the store rejected because it has a record with a higher stamp. Usually another owner wrote that record, which
+    /// is then kept. If the record's stamp is in the future, however, the cluster has restarted with its clock set back. In that case the
+    /// write is repeated with a higher stamp.
     private func overwriteFutureStamps(_ refused: [TierWrite]) async -> Bool {
         let keys = refused.map(\.key)
         guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }

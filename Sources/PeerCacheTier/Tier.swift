@@ -32,7 +32,7 @@ package final class Tier: Plugin {
         fileprivate var isStopped = false
         var isFlushing = false
         var isCreatingWatermarks = false
-        /// The routing at the last check for slots that this peer has taken over.
+        /// The routing that `resendAfterTakeover` saw last. It is compared with the current routing to find slots that were taken over.
         package var routing: Routing?
         /// The reason for the last failure, so that a repeated failure is not logged as a warning again.
         fileprivate var lastFailureReason = ""
@@ -125,7 +125,7 @@ package final class Tier: Plugin {
     ///
     /// A peer calls this before it listens, so that a slow store delays only this peer's start and not the requests of other peers.
     package func start() async {
-        // Calls that are waiting for the peer to start fail after `requestTimeout`, so leave them half of it.
+        // Cache calls that wait for the peer to start fail after `requestTimeout`, so spend at most half of that time on connecting.
         let limit = min(connectTimeout, cluster.requestTimeout.nanosecondsSaturating / 2)
         tick()
         await waitUntilStarted(deadline: ClusterClock.monotonicNanoseconds + limit)
@@ -138,7 +138,7 @@ package final class Tier: Plugin {
         for waiter in waiters { waiter() }
     }
 
-    /// Waits until the first attempt to connect has ended, or ``start()`` has stopped waiting for it.
+    /// Waits for the first attempt to connect. The wait also ends if ``start()`` gives up on that attempt.
     func waitUntilStarted(deadline: Int64 = .max) async {
         await linkChanges.wait(until: deadline) { !state.withLock { $0.link.isStarting } }
     }
@@ -209,7 +209,7 @@ package final class Tier: Plugin {
         logger.log(level: isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 
-    /// Waits up to one second until all changes have been written to the store, or the store is unreachable.
+    /// Waits up to one second for all changes to be written to the store. Returns early if the store is unreachable.
     package func drain() async {
         let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
         while state.withLock({ $0.link.isUp && !$0.outbox.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {

@@ -74,7 +74,7 @@ package struct TierRecord: Sendable, Hashable {
         }
     }
 
-    /// Hashes a dataset ID. An entry is valid only if it carries the hash of the dataset ID that its cache's watermark names.
+    /// Hashes a dataset ID. An entry is valid only if its dataset hash matches the dataset ID in its cache's watermark.
     package static func fingerprint(_ datasetID: String) -> UInt64 { publicHash(datasetID) }
 
     private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
