@@ -24,7 +24,7 @@ package final class RegionLink: Sendable {
         var respondedAt: Int64 = 0
         /// When the first request failed, and whether a warning has been logged. These are used only while the region has never responded.
         var failingSince: Int64 = 0, isReported = false
-        /// The length and end of the last outage that lasted several seconds, in milliseconds.
+        /// The duration and end time of the most recent outage, in milliseconds. Only outages of several seconds count.
         var lastOutage: (length: Int64, ended: Int64) = (0, 0)
 
         /// Records the outcome of a request. A single failure does not mark the region as down, because only one owner may have died.
@@ -54,7 +54,7 @@ package final class RegionLink: Sendable {
     }
     private let state: Lock<State>
     private let tasks = Lock(TaskOwner(countMax: RegionLink.maxBatchesInFlight))
-    /// The tasks that send values after their invalidations. A value is skipped if the task limit has been reached.
+    /// The tasks that send written values after the keys have been invalidated. A value is skipped if the task limit has been reached.
     private let valueTasks = Lock(TaskOwner(countMax: RegionLink.maxValueTasks))
     private static let maxValueTasks = 16_384
     /// The limit on attempts to send a value. After a slot changes owners, the other region may report conflicts for up to 30 seconds.
@@ -66,7 +66,7 @@ package final class RegionLink: Sendable {
     private static let probeInterval: Int64 = 1_000
     private static let outageThreshold: Int64 = 3_000
     private static let warningDelay: Int64 = 10_000
-    /// If delivering an invalidation takes more milliseconds than this, it is repeated later, because the databases may be lagging too.
+    /// An invalidation that takes more milliseconds than this to deliver is repeated later, because the databases may be lagging too.
     private static let lateThreshold: Int64 = 2_000
 
     package init(
@@ -271,7 +271,7 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// Sends a written value after its invalidation has been acknowledged, unless the other region has a competing write.
+    /// Sends a written value after the other region has acknowledged the key's invalidation, unless that region has a competing write.
     private func sendValue(
         _ change: Outbox.Change, of cache: UntypedCache, after response: RegionResponse, _ observer: RemoteRegion
     ) async {

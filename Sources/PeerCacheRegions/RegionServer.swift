@@ -7,7 +7,7 @@ package struct RegionServer: Plugin {
     private let callers: RemoteCallers
     private let store: ByteStore
     private let coherence: NearCoherence
-    /// The sending side, or `nil` if this peer does not send to other regions. It still serves their requests.
+    /// The sending side, or `nil` if this peer does not send to other regions. Requests from other regions are served in either case.
     private let regions: Regions?
 
     package init(
@@ -29,8 +29,9 @@ package struct RegionServer: Plugin {
     }
 
     /// Removes a key that was written in another region, unless the local value is identical. Even a missing key gets a tombstone, so that
-    /// a load in progress cannot store old data. A nonzero `seen` is the stamp from this peer's earlier response. It marks a follow-up
-    /// request, which either stores the new value or checks again for a conflict.
+    /// a load in progress cannot store old data.
+    /// - Parameter seen: Zero in the first request. A follow-up request passes the stamp from this peer's earlier response, in order to
+    ///   store the new value or check again for a conflict.
     private func invalidate(_ request: CacheRequest, keeping valueDigest: UInt64, seen: Stamp) {
         let cache = request.cache, key = request.key, reply = request.reply
         guard crossesRegions(cache) else { return reply.send(.ok) }

@@ -4,8 +4,8 @@
 
 package import PeerCacheEngine
 
-/// The plug-in that sends invalidations to other regions (`Regions.md`). Normally, a key's owner sends them. An owner can die before it has
-/// done so, so the plug-in also tracks the writes that this peer receives as a replica, and sends invalidations for them in that case.
+/// The plug-in that sends invalidations to other regions (`Regions.md`). Normally, a key's owner sends the invalidation for each write. The
+/// plug-in also tracks the writes that this peer receives as a replica. If their owner dies, this peer sends the invalidations instead.
 package final class Regions: Plugin, WriteObserver {
     package let links: [RegionLink]
     private let recent = Lock(RecentReplicatedWrites())
@@ -40,7 +40,7 @@ package final class Regions: Plugin, WriteObserver {
         return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.hasUnsentWrite(of: ownedKey, hash: key.hash) }
     }
 
-    /// Whether to report a write to other regions. A value computed by an update is reported only if the cache sends values to them.
+    /// Returns whether to send a write to other regions. A value computed by `update` is sent only with `acrossRegions: .values`.
     package func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool {
         crossesRegions(cache) && !write.isFromRegion
             && (write.versionedValue?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
@@ -60,9 +60,9 @@ package final class Regions: Plugin, WriteObserver {
         }
     }
 
-    /// Invalidates the buckets that a dead owner recently wrote, because it may have died before notifying the other regions. Every replica
-    /// does this, and not only the new owner. A new owner that has just joined has not seen those writes, and the old owner may also have
-    /// died after it handed off its slots.
+    /// Invalidates the buckets that a dead owner recently wrote, because the owner may have died before notifying the other regions. Every
+    /// replica does this, because the new owner is not enough. A new owner that has just joined has not seen those writes, and the old
+    /// owner may also have died after it handed off its slots.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
         let pending = recent.withLock { recent in
             for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }

@@ -1,6 +1,6 @@
 package import PeerCacheEngine
 
-/// An observer, which connects to another region's cluster but stores no data. `PeerCache` implements this, because it takes a whole peer.
+/// A peer that connects to another region's cluster but stores no data. The `PeerCache` module implements this with a complete peer.
 package protocol RegionObserver: Sendable {
     var cluster: Cluster { get }
     func run() async throws
@@ -14,7 +14,7 @@ func digest(of found: FoundValue) -> UInt64 { max(1, found.bytes.withUnsafeReada
 struct RemoteRegion: Sendable {
     let cluster: Cluster
 
-    /// Asks the key's owner in the other region to drop its value, unless it is identical to the local one.
+    /// Asks the key's owner in the other region to drop its value, unless that value is identical to this region's.
     /// - Parameters:
     ///   - seen: The key's stamp from an earlier response. If set, nothing is dropped, and the owner checks that the stamp is unchanged.
     ///   - content: The value to store if the key still has that stamp.
@@ -49,7 +49,7 @@ struct RemoteRegion: Sendable {
     func clear(_ cache: UntypedCache) async -> Bool {
         let hasAllClocks = await cluster.broadcast(cache.message(.readClock))
         for _ in 0..<(hasAllClocks ? 1 : 2) {
-            // A member whose clock could not be read may have writes above the first stamp. The second round's stamp covers those too.
+            // If a member's clock could not be read, that member may have writes newer than the first stamp. A second round removes them.
             let stamp = cluster.makeStamp(above: .zero)
             let isDone = await untilMembersAgree {
                 await cluster.broadcast(cache.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
@@ -73,7 +73,7 @@ struct RemoteRegion: Sendable {
 
     private static let roundsMax = 5
 
-    /// Calls `send` with the current placement digest. Retries up to `roundsMax` times if it fails or the placement changes meanwhile.
+    /// Calls `send` with the current placement digest. Tries up to `roundsMax` times if `send` fails or the placement changes meanwhile.
     private func untilMembersAgree(_ send: (UInt64) async -> Bool) async -> Bool {
         for _ in 0..<Self.roundsMax {
             let routing = cluster.routing
