@@ -235,7 +235,7 @@ final class QuorumCall: Sendable {
         }
     }
 
-    /// Rejects a response whose stamp is too far ahead, and compares the member lists if the voter has another placement.
+    /// Rejects a response whose stamp is too far in the future. If the voter has a different placement, exchanges member lists with it.
     private func checked(_ response: Response, of other: PeerID) -> Response {
         var stamp = Stamp.zero
         switch response {
@@ -249,7 +249,7 @@ final class QuorumCall: Sendable {
 
     // MARK: Responses
 
-    /// Whether this peer still has the placement under which the call began. Responses count only while it does.
+    /// Whether this peer's placement is still the one under which the call began. After a placement change, responses no longer count.
     private var isCurrent: Bool { cluster.routing.digest == placement }
 
     private func handleReadResponse(_ voter: Int, _ voterState: VoterState?) {

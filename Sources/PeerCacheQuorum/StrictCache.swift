@@ -80,8 +80,8 @@ struct StrictCache: Consistency, KeyHolder {
         }
     }
 
-    /// Runs the local loader because the owner cannot load the key. If the loader fails, this returns a voter's expired value, provided
-    /// that it has the newest stamp that the quorum reported.
+    /// Runs the local loader because the owner cannot load the key. If the loader fails, falls back to an expired value from one of the
+    /// voters. That value must have the stamp `known`, which is the newest stamp that the quorum reported.
     private func loadLocally(_ key: HashedKey, known: Stamp, callerCanLoad: Bool) async throws -> ReadOutcome {
         do { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) } catch {
             guard cache.staleWindow > 0 else { throw error }
@@ -146,8 +146,8 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Loads at the owner
 
-    /// Loads a key as its owner. A quorum of voters first learns the lease's stamp, so that any write during the load gets a higher stamp
-    /// and wins. The result is stored only if the placement has not changed in the meantime.
+    /// Loads a key on its owner. The owner first sends the lease's stamp to a quorum of voters, so that any write during the load gets a
+    /// higher stamp and wins. The result is stored only if the placement has not changed in the meantime.
     func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
         var stamp = lease.stamp
         do {
@@ -165,12 +165,12 @@ struct StrictCache: Consistency, KeyHolder {
                     } ?? .absent
                 }
             }
-            // There is no quorum, or the key is being written constantly. Load without storing, because the value could be stale at once.
+            // There is no quorum, or the key is being written constantly. Do not store the loaded value, because it may already be stale.
             return await cache.loadFromSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .notServing
         } catch { return .failed(error) }
     }
 
-    /// Returns the value that a load replaces. After a quorum miss, this is the expired local value, unless a voter has a newer stamp.
+    /// Returns the old value that a load will replace. After a miss, uses the expired local value, unless a voter has a newer stamp.
     private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> FoundValue? {
         switch outcome {
         case .hit(let found): found
@@ -234,7 +234,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     func hasSlot(_ hash: UInt64) -> Bool { cache.store.isStored(Slot(hash: hash)) }
 
-    /// Handles this peer's own quorum read as a voter. Returns `nil` if this peer does not vote on the slot.
+    /// Answers a quorum read that this peer started itself. Returns `nil` if this peer does not vote on the slot.
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
         guard votes.contains(key.slot, placement: placement) else { return nil }
         let found = withValue ? cache.storedValue(key) : nil
@@ -242,7 +242,7 @@ struct StrictCache: Consistency, KeyHolder {
         return votes.contains(key.slot, placement: placement) ? state : nil
     }
 
-    /// Handles this peer's own quorum write as a voter. Returns `nil` if the write does not count as a vote.
+    /// Stores a quorum write that this peer started itself. Returns `nil` if the write does not count as a vote.
     func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
         let wasVoting = votes.contains(key.slot, placement: placement)
         let result = key.withView { key in content.withView { store($0, to: key, stamp: stamp) } }

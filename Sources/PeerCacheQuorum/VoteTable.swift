@@ -9,8 +9,8 @@ package final class VoteTable: Votes {
 
     init(_ sizes: QuorumSizes) { self.quorumSizes = sizes }
 
-    /// Whether this peer votes on a slot under a placement. Check this both before and after casting a vote. A new voter may *seal* this
-    /// peer in between, which makes it stop voting. The new voter might never learn of that vote, so the vote must not count.
+    /// Whether this peer votes on a slot under a placement. Check this both before and after serving a request, because a new voter may
+    /// tell this peer to stop voting in between. The new voter might never see the request's effect, so the vote must not count.
     package func contains(_ slot: Slot, placement: UInt64) -> Bool {
         digest.load(ordering: .sequentiallyConsistent) == placement && slots[slot] == 1
     }

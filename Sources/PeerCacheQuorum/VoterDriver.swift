@@ -82,7 +82,7 @@ package final class VoterDriver: Plugin {
     /// The number of slots on which this peer should vote but does not yet.
     package var nonVotingSlotCount: Int { summary.withLock { $0.nonVotingSlotCount } }
 
-    /// The number of slots that this peer keeps only until all of their new voters vote.
+    /// The number of slots that have moved away, but that this peer keeps until all their new voters are voting.
     package var pendingHandoffCount: Int { summary.withLock { $0.pendingHandoffCount } }
 
     /// Whether the machines need a tick every few milliseconds.

@@ -1,8 +1,8 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// A bounded record of a caller's writes that may not be replicated yet. If an owner dies before replicating a write, the caller asks its
-/// successor to remove older values of the key. A crash can therefore lose a value, but cannot bring back an older one.
+/// A bounded record of a caller's writes that may not be replicated yet. If an owner dies before replicating a write, the caller asks the
+/// new owner to remove older values of the key. A crash can therefore lose a value, but cannot bring back an older one.
 package struct CallerJournal: Sendable {
     package struct Entry: Sendable, Hashable {
         package var cache: CacheIndex
@@ -33,8 +33,8 @@ package struct CallerJournal: Sendable {
     /// Whether a cache needs the journal. If a write can return before all replicas have it, a replica that missed it may become the owner.
     package static func isNeeded(ackedBy: Int, copies: Int) -> Bool { ackedBy < copies }
 
-    /// Whether a replayed entry can be forgotten once an owner acknowledges it. If this member has no ownership lease, both it and that
-    /// owner may be cut off from the majority, so the entry must be replayed to the next owner too.
+    /// Whether the caller can forget a replayed entry after the owner acknowledges it. A member without an ownership lease cannot, because
+    /// both the member and the owner may be cut off from the majority. Such a member must replay the entry to the next owner too.
     package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool { isObserver || holdsLease }
 
     /// Returns the owners that have entries, in ID order and wrapping around. The order starts after `last`, or at the lowest ID.

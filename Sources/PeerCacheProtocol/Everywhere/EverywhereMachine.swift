@@ -4,11 +4,12 @@ package import PeerCacheCore
 /// compare stamps with, and which values to accept.
 ///
 /// The protocol has one message: two instances compare stamps, and the one that is behind takes the other's value. After a load, an
-/// instance compares with all members. A leader runs the scheduled refreshes and relays values loaded elsewhere, and the others poll it.
+/// instance compares with all members. A leader runs the scheduled refreshes and relays values loaded elsewhere. The other instances
+/// poll the leader.
 ///
-/// During a deploy, a value may come from a version of the application whose type has other fields. Such an *incomplete* value is stored
-/// and relayed like any other, but readers do not see it. The instance runs a *local load* for its own readers instead, and only then
-/// acknowledges the stamp. The result of a local load is not relayed, because the two versions would then keep reloading forever.
+/// During a deploy, a value may come from a version of the application whose type has different fields. Such an *incomplete* value is
+/// stored and relayed like any other, but readers do not see it. The instance runs a *local load* for its own readers instead, and only
+/// then acknowledges the stamp. The result of a local load is not relayed, because the two versions would then keep reloading forever.
 package struct EverywhereMachine: Sendable {
     /// This instance's view of the cluster's members.
     package struct Members: Sendable {
@@ -42,7 +43,7 @@ package struct EverywhereMachine: Sendable {
         case behind
         /// Both instances have the same stamp. `isAcknowledged` is true if they also see the same members and this instance's value is complete.
         case same(isAcknowledged: Bool)
-        /// The sender is not a known member yet. It gets no value, because ``isEverywhere(_:)`` assumes that only known members have one.
+        /// The sender is not a known member yet. Do not send it the value, because ``isEverywhere(_:)`` checks only the known members.
         case unknownMember
     }
 
@@ -109,21 +110,20 @@ package struct EverywhereMachine: Sendable {
     static let reloadRetryDoublingsMax = 2
     /// How long an instance without a value asks the others for one before it runs the loader.
     static let searchNanoseconds: Int64 = 3_000_000_000
-    /// The timeout for a load.
     package static let loadNanoseconds: Int64 = 60_000_000_000
     static let loadPauseNanoseconds: Int64 = 2_000_000_000
     /// The longest time that a reload waits for an earlier reload's loader. All reloads that arrive meanwhile share the next load.
     static let reloadDelayNanoseconds: Int64 = 1_000_000_000
     /// Bounds the loads that pile up while the data source hangs.
     static let runningMax = 8
-    /// The extra delay before a load for each position in the ranking. The others load too, in case only the leader's loader is failing.
+    /// How much longer each member waits to load than the member ranked before it. Other members load in case the leader's loader fails.
     static let leaderFallbackNanoseconds: Int64 = 10_000_000_000
 
     private let seed: UInt64
     private let refreshMilliseconds: UInt64
     /// The stamp of the newest value that this instance has, or zero if it has none.
     package private(set) var latestStamp = Stamp.zero
-    /// The stamp of the value that readers see. It differs from ``latestStamp`` only while versions with different fields run together.
+    /// The stamp of the value that readers see. It differs from ``latestStamp`` only during a deploy that changes the type's fields.
     package private(set) var visibleStamp = Stamp.zero
     /// The highest stamp that this instance may acknowledge, because its readers see a complete value that is at least that new.
     private var completeStamp = Stamp.zero
@@ -156,7 +156,7 @@ package struct EverywhereMachine: Sendable {
         var updated: [PeerID: MemberState] = [:]
         for id in new.others {
             updated[id] = others[id] ?? MemberState()
-            // Poll now, because a member may have missed a value when a peer died or returned, and a newly deployed member may have one.
+            // Poll now. A member may have missed a value when a peer died or returned, and a newly deployed member may have a newer value.
             updated[id]?.pollAt = .min
             updated[id]?.readmit()
         }
@@ -172,11 +172,11 @@ package struct EverywhereMachine: Sendable {
     /// Recomputes the ranking. Call this whenever a member is excluded or readmitted.
     private mutating func updateRanking() { ranked = electableByHash.filter { others[$0]?.isExcluded != true } }
 
-    /// The first participating member in hash order. Instances may briefly disagree about it, which only costs an extra load.
+    /// The leader, which is the first member in the ranking. Instances may briefly disagree about the leader, at the cost of an extra load.
     package var leader: PeerID? { ranked.first }
 
-    /// The membership digest to send with a comparison. A matching digest tells the receiver that our readers see the value with our stamp.
-    /// While that is not true yet, the digest is inverted so that it cannot match.
+    /// The membership digest to send with a comparison. The receiver takes a matching digest to mean that our readers see the latest value.
+    /// If our readers do not see that value yet, the digest is inverted so that it cannot match.
     package var digest: UInt64 { members.map { completeStamp < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
 
     // MARK: Steps
@@ -251,7 +251,7 @@ package struct EverywhereMachine: Sendable {
         return true
     }
 
-    /// Call this after a failed load. Returns `true` if readers should see the incomplete value, because they never had a complete one.
+    /// Call this after a failed load. If readers have never had a complete value, returns `true` so that they get the incomplete one.
     package mutating func fallBackToIncomplete() -> Bool {
         guard completeStamp == .zero, latestStamp > visibleStamp else { return false }
         visibleStamp = latestStamp
@@ -352,7 +352,7 @@ package struct EverywhereMachine: Sendable {
 
     /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).
     ///
-    /// This includes instances that joined during the load. Suppose that member A gave an older value to a new instance B. A can
+    /// This includes instances that joined during the load. Suppose that member A gave an older value to a new instance B. Member A can
     /// acknowledge only if it sees the same members as we do, so by then we know of B and wait for B too.
     package func isEverywhere(_ number: UInt64) -> Bool {
         lastSuccessfulLoad >= number && completeStamp >= lastLoadedStamp
@@ -361,7 +361,7 @@ package struct EverywhereMachine: Sendable {
 
     package var hasIncompatible: Bool { others.values.contains(where: \.isIncompatible) }
 
-    /// Whether a value from another instance has replaced the last value loaded here. Clock skew can let a value win although it was loaded
-    /// earlier. The next load on this instance gets a higher stamp.
+    /// Whether a value from another instance has replaced the last value loaded here. With clock skew, that can happen even if the other
+    /// instance loaded its value first. The next load on this instance gets a higher stamp.
     package var isSuperseded: Bool { latestStamp != lastLoadedStamp }
 }

@@ -21,8 +21,8 @@ package typealias WaiterID = UInt64
 
 /// Coalesces misses, so that each key has one load with any number of waiters. The loading peer carries out the returned effects.
 ///
-/// Each load is identified by its *lease*, a stamp that is taken when the load starts. A caller joins a running load only if the key has
-/// not changed since then. Otherwise a new load starts. The old load still answers its waiters, but its result is too old to be stored.
+/// Each load is identified by its *lease*, a stamp that is taken when the load starts. If the key changes during a load, the next caller
+/// starts a new load instead of joining the old one. The old load still answers its waiters, but its result is too old to be stored.
 ///
 /// If a waiter has its own loader, it is granted the lease and queries the data source itself. If that waiter leaves, the lease passes to
 /// the next such waiter. After half of the load timeout, a second waiter is granted the lease too, in case the first is slow.
@@ -33,7 +33,7 @@ package struct LoadCoalescer: Sendable {
         case miss(
             LoadKey, waiter: WaiterID, lease: Stamp, latestKnownStamp: Stamp, continuesWithoutWaiters: Bool = false, canLoad: Bool = false)
         /// A cached value should be reloaded in the background. If the key is already loading, that load serves as the refresh, and
-        /// continues even if its waiters leave. After a failed refresh, this input is ignored for a while.
+        /// continues even if its waiters leave. After a failed refresh, further refreshes of the key are ignored for a while.
         case refresh(LoadKey, lease: Stamp, latestKnownStamp: Stamp)
         /// The load found no cached value and must query the data source. `hasLoader` is true if this peer has a loader to fall back on.
         case needsDataSource(lease: Stamp, hasLoader: Bool)
@@ -106,7 +106,7 @@ package struct LoadCoalescer: Sendable {
     private struct Grants: Sendable {
         /// Whether a loader takes over if no waiter delivers a result.
         let hasLoader: Bool
-        /// The time from which a second waiter may get the lease, or `nil` once that has happened.
+        /// The earliest time at which a second waiter may get the lease. It is `nil` if a second waiter already got the lease.
         var secondLeaseAt: Instant?
         var leaseholders: Set<WaiterID> = []
     }
@@ -227,7 +227,7 @@ package struct LoadCoalescer: Sendable {
         leases[waiter] = lease
     }
 
-    /// Grants the lease to the next waiter that can load. Granting ends if there is no such waiter and no leaseholder is left.
+    /// Grants the lease to the next waiter that has a loader. Emits `noWaiterCanLoad` if there is none and no waiter holds the lease.
     private mutating func grantLease(_ lease: Stamp, _ effects: inout [Effect]) {
         if let waiter = loads[lease]?.takeLoadingWaiter() {
             loads[lease]?.grants?.leaseholders.insert(waiter)
@@ -264,8 +264,8 @@ package struct LoadCoalescer: Sendable {
     }
 }
 
-/// Tracks the backoff of keys whose reload failed. During a pause, the key is not reloaded and readers get the cached value. The number of
-/// keys is bounded, and a key that does not fit is reloaded on every read.
+/// Pauses the reloading of keys whose last reload failed. During a pause, readers get the cached value. Only a limited number of keys can
+/// be paused. If the table is full, other failing keys are reloaded on every read.
 package struct LoadBackoff: Sendable {
     private struct Pause {
         var end: Instant
@@ -274,7 +274,7 @@ package struct LoadBackoff: Sendable {
 
     /// The length of the first pause. Each further failure doubles it, up to ``longest``.
     package static let first = Duration.seconds(1), longest = Duration.seconds(30)
-    /// How often the generations of pauses rotate. A failure is kept longer than the longest pause, so that the backoff can keep growing.
+    /// How often `recent` replaces `previous`. This exceeds the longest pause, so that a key's next failure can still double its pause.
     private static let generationLength = Duration.seconds(60)
     /// The maximum number of keys per generation.
     package static let countMax = 32_768

@@ -1,5 +1,5 @@
-/// Limits the concurrent loads of a `getMany` to ``concurrency(batch:)``. If the peer rejects a load because it is busy with other loads, the key
-/// is retried after another load finishes. Keys are identified by their index in the caller's list.
+/// Limits the number of concurrent loads in a `getMany` (see ``concurrency(batch:)``). If a busy peer rejects a load, the key is retried
+/// after another load finishes. Keys are identified by their index in the caller's list.
 package struct LoadLimiter: Sendable {
     /// The number of keys that one `getMany` loads concurrently at each owner. It is enough to fill a database's connection pool, and small
     /// enough that no load reaches its `loadTimeout` while waiting for a connection.

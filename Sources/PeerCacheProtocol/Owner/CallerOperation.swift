@@ -23,20 +23,20 @@ package struct CallerOperation: Sendable {
         case readReplicas(of: PeerID)
         /// Wait for a new placement, or for a connection to the given peer.
         case wait(for: PeerID?, nanoseconds: Int64)
-        /// End a read with this peer's loader, if it has one.
+        /// Stop contacting other peers, and finish the read with this peer's own loader if it has one.
         case load
         case fail
     }
 
     package enum Event: Hashable, Sendable {
         case started
-        /// The peer does not own the key, or does not serve its slot yet. `hasSamePlacement` is true if it has the same placement.
+        /// The contacted peer does not own the key, or does not serve its slot yet. `hasSamePlacement` is true if its placement is ours.
         case refused(hasSamePlacement: Bool)
-        /// This peer owns the key but cannot serve it authoritatively, and the caller should not wait until it can.
+        /// This peer owns the key, but its data may not be current yet, and the caller should not wait for that to change.
         case notAuthoritative
         /// No response arrived. `mayHaveWritten` is true if the request could have changed the key.
         case unanswered(TransportFailure, mayHaveWritten: Bool = false)
-        /// By the owner's clock, the request arrived after its deadline. The response has corrected this peer's clock.
+        /// The request arrived after its deadline, according to the owner's clock. The response has updated this peer's clock.
         case tooLate
         /// Another write changed the key between an update's read and its write.
         case conflict
@@ -51,7 +51,6 @@ package struct CallerOperation: Sendable {
         case unreachable
         /// The connection closed before the response arrived.
         case closed
-        /// The request timed out.
         case timedOut
     }
 

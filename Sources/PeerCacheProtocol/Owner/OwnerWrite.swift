@@ -33,14 +33,14 @@ package struct OwnerWrite: Sendable {
         (self.ackedBy, self.isCallerLocal, self.expectedStamp, crashedWriteStamp) = (ackedBy, isCallerLocal, expectedStamp, nil)
     }
 
-    /// Creates a removal of any entry older than `written`, which is the stamp of a write that an owner acknowledged before crashing.
+    /// Creates a write that removes the key's entry if it is older than `written`. A crashed owner acknowledged a write with that stamp.
     package init(removingOlderThan written: Stamp) {
         (ackedBy, isCallerLocal, expectedStamp, self.crashedWriteStamp) = (1, false, nil, written)
     }
 
-    /// Returns the write's stamp, or `nil` if it must not be stored. Call this under the same store lock that stores the write.
+    /// Returns the write's stamp, or `nil` to reject the write. Hold the store's lock from this call until the write is stored.
     ///
-    /// The lock ensures that the next owner sees every accepted write, because it reads the slot only after this peer has stopped serving.
+    /// The lock ensures that the next owner sees every accepted write. That owner reads the slot only after this peer has stopped serving.
     /// - Parameter makeStamp: Returns a new stamp above the given one, or `nil` if the caller has given up.
     package mutating func stamp(above known: Stamp, makeStamp: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
         var stamp: Stamp?
@@ -52,14 +52,14 @@ package struct OwnerWrite: Sendable {
         } else {
             stamp = makeStamp(known)
         }
-        // Check the lease after creating the stamp. In the opposite order, a pause in between could yield a stamp from after the lease.
+        // Check the lease after creating the stamp. Otherwise the lease could expire between the check and the creation of the stamp.
         if isServing() { return stamp }
         rejection = .refuse
         return nil
     }
 
-    /// Whether a write may be acknowledged after waiting for its replicas. If the lease has lapsed since the write was stored, a successor
-    /// may have taken the slot over before the write reached the replicas.
+    /// Whether the owner may acknowledge a write after waiting for the replicas. It may not if its lease lapsed during the wait, because a
+    /// new owner may have taken the slot over before the write reached the replicas.
     package static func mayAcknowledge(storedIn generation: UInt64, current: UInt64, holdsLease: Bool) -> Bool {
         holdsLease && generation == current
     }

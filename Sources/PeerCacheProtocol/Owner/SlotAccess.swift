@@ -24,7 +24,7 @@ package struct SlotAccess: Sendable {
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
     package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .takingOver }
 
-    /// Whether the result of a load may be stored. If the placement has changed since the load began, another peer may have owned the key
-    /// meanwhile, so the result is only returned to the waiting readers.
+    /// Whether the result of a load may be stored. If the placement changed during the load, another peer may have owned the key for a
+    /// while. In that case the result is returned to the waiting readers, but is not stored.
     package func mayFill(loadedUnder placement: UInt64, current: UInt64) -> Bool { placement == current && isServing }
 }

@@ -2,8 +2,9 @@ package import PeerCacheCore
 
 /// The caller's state machine for one read of a strict cache. Voters are identified by their position in the slot's list.
 ///
-/// The read needs `readFrom` voters to confirm that they know of nothing newer than the newest reported value. It also needs `ackedBy`
-/// voters to have that value, so that no later read returns an older one. If too few have it, the read writes it back to the others.
+/// The read picks the newest value that any voter reports, and returns it on two conditions. First, `readFrom` voters must know of nothing
+/// newer. Second, `ackedBy` voters must have the value, so that no later read returns an older one. If too few voters have the value, the
+/// read writes it back to the others.
 package struct QuorumRead: Sendable {
     package enum Step: Hashable, Sendable {
         /// Query these voters. The first few are queried concurrently.
@@ -41,8 +42,8 @@ package struct QuorumRead: Sendable {
             version != other.version ? version < other.version : latestKnownStamp < other.latestKnownStamp
         }
 
-        /// Whether this voter knows of nothing newer than `newest`. If it has no entry but a higher watermark, it may have evicted a newer
-        /// one.
+        /// Whether this voter knows of nothing newer than `newest`. A voter that has no entry, but has a watermark above the stamp of
+        /// `newest`, may have evicted a newer entry.
         func isNotNewer(than newest: Response) -> Bool { hasEntry || latestKnownStamp <= newest.latestKnownStamp }
 
         /// Whether this voter's entry or watermark is at least as new as `newest`. A watermark counts only if there is no source version.

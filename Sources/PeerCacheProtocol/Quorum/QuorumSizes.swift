@@ -15,7 +15,7 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
         (self.copies, self.readFrom, self.ackedBy) = (copies, readFrom, ackedBy)
     }
 
-    /// The number of voters that an operation needs. A read queries this many first.
+    /// The number of voters needed to both read and write. A read starts by querying this many voters.
     package var votersMin: Int { max(readFrom, ackedBy) }
 
     /// Returns how many voters of an old list of `count` voters must stop voting before the new voters may start. The number is large
@@ -47,19 +47,21 @@ package struct VoterList: Hashable, Sendable {
 
     /// The voters' IDs, in ascending order.
     package let voters: [PeerID]
-    /// The clock reading at which the reporter adopted the placement, or zero if it never did. If the reporter discarded the slot after
-    /// this time, it has lost the data that it stored as one of these voters.
+    /// The clock reading at which the reporter switched to a placement with these voters, or zero if it never did. If the reporter
+    /// discarded the slot after this time, it no longer has the data that it stored as one of these voters.
     package var adoptedAt: UInt64
-    /// The digests of the placements with these voters under which the reporter voted, oldest first.
+    /// The digests of the placements under which the reporter voted as a member of this list, oldest first.
     package var votedPlacements: [UInt64]
-    /// The clock reading of the reporter's last vote on any slot under each placement in `votedPlacements`. Zero means unknown.
+    /// For each placement in `votedPlacements`, the clock reading at which the reporter last started voting on a slot. Zero means unknown.
     package var votedAt: [UInt64]
-    /// The list's position in time: a vote with a later clock reading was cast after this list. Each reporter sends the latest of three
-    /// times: when it adopted a placement with these voters, when it last voted under that placement, and the latest earlier vote that the
-    /// potential voters told it about. This is the maximum over all reporters, or zero if any of them sent no time.
+    /// A clock reading that puts voter lists in order. Any vote with a higher reading belongs to a newer list.
+    ///
+    /// Each reporter sends the highest of three readings: when it switched to the list's placement, when it last voted under that
+    /// placement, and the newest vote that it knows of under older placements. The receiver keeps the highest reading from any reporter.
+    /// The value is zero if some reporter sent none.
     package var since: UInt64
-    /// Later placements under which a peer started voting after it had sealed enough of `voters`. Once enough peers have voted under each
-    /// of these placements, this list is closed.
+    /// The placements that replaced this list. Under each of them, a peer sealed enough of `voters` and then started voting. This list
+    /// counts as closed when enough peers have voted under every one of these placements.
     package var closingPlacements: [UInt64]
 
     package init(
@@ -99,9 +101,9 @@ package struct OpenLists: Hashable, Sendable {
     /// Merges a list that another peer has reported. A list counts as closed only if all reporters agree.
     /// - Returns: Whether the open lists have changed.
     @discardableResult package mutating func merge(_ list: VoterList) -> Bool {
-        // This runs for every list of every slot in a seal, so it avoids copying lists and comparing their voters.
+        // Avoid copying lists and comparing their voters, because this code runs for every list of every slot in a seal.
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
-            // Copying the list lets all of its slots share the same arrays, so later comparisons are cheap.
+            // Start from a copy of the reported list, so that all slots share its arrays. That makes later comparisons cheap.
             var received = list
             (received.adoptedAt, received.votedPlacements, received.votedAt) = (0, [], [])
             lists.append(received)
@@ -147,7 +149,7 @@ package struct OpenLists: Hashable, Sendable {
 
     mutating func dropUnvoted() { lists.removeAll { $0.votedPlacements.isEmpty } }
 
-    /// Records that this peer voted under the `closers` placements, after enough voters had left these lists.
+    /// Records that the `closers` placements replaced these lists (see ``VoterList/closingPlacements``).
     mutating func close(by closers: [UInt64]) {
         for position in lists.indices { lists[position].closingPlacements = closers }
     }

@@ -31,7 +31,7 @@ package struct QuorumWrite: Sendable {
     /// The write's stamp, which never changes once it has been set.
     package private(set) var stamp: Stamp?
 
-    /// - Parameter stamp: An existing stamp to reuse, from a load's lease or an attempt under an earlier placement, or `nil` for a new one.
+    /// - Parameter stamp: The stamp to use, or `nil` to create one. A load passes its lease, and a retry passes the first attempt's stamp.
     package init(_ sizes: QuorumSizes, voters: Int, stamp: Stamp?) {
         self.quorumSizes = sizes
         self.voters = Array(repeating: .idle, count: max(0, voters))

@@ -22,7 +22,7 @@ struct SlotQueue: Sendable {
         call = nil  // Ignore the batch in flight, because it may no longer match the head of the queue.
     }
 
-    /// Records that a batch finished the request's first `count` slots and stopped at bucket `next`. Slots no longer queued are ignored.
+    /// Records that a batch finished the first `count` requested slots and stopped at bucket `next`. Ignores dequeued slots.
     /// - Returns: `false` if the batch made no progress, or reports more slots than were requested.
     mutating func finish(_ request: PullRequest, count: Int, next: Int) -> Bool {
         let requested = request.slots

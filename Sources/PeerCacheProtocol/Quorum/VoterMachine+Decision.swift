@@ -10,7 +10,8 @@ extension VoterMachine {
         case fetch([PeerID], isFullMerge: Bool)
     }
 
-    /// The peers that voted under one placement, and when they voted if known. `isLast` marks a peer's last vote with this list of voters.
+    /// The peers that voted under one placement, and the known times of their votes. A peer can vote with the same list of voters under
+    /// several placements. `isLast` is true if this placement is the most recent of those.
     private struct PlacementVotes {
         let placement: UInt64
         var voters: [PeerID] = []
@@ -21,11 +22,10 @@ extension VoterMachine {
     private struct ListSummary {
         /// The voters that have left the list and still have their data from it.
         var left: [PeerID] = []
-        /// The number of peers in `left` that never voted in the list.
         var nonVoterCount = 0
         /// The peers in `left` that did vote, grouped by placement.
         var voted: [PlacementVotes] = []
-        /// The number of voters that have left the list and discarded the slot. A voter does so once all voters of a later list are voting.
+        /// The number of voters that have left the list and discarded the slot, because a newer list of voters has taken over.
         var discardedCount = 0
     }
 
@@ -41,8 +41,8 @@ extension VoterMachine {
                 discardedAt = peerState.discardedAt(slot)
             }
             guard discardedAt <= own?.adoptedAt ?? 0 else {
-                // Discarding a slot also drops its voter list. So if the peer still reports this list, the discard came before the list,
-                // and only looks later because ``SlotsSince`` rounded its time up.
+                // The peer seems to have discarded the slot after it joined this list. If the peer still reports the list, that cannot be
+                // true, because a discard drops the list too. In that case ``SlotsSince`` has rounded the discard time up.
                 if own?.adoptedAt ?? 0 == 0 { summary.discardedCount += 1 }
                 continue
             }
@@ -63,19 +63,20 @@ extension VoterMachine {
         return summary
     }
 
-    /// Decides whether enough voters have left each earlier list, and which peers to fetch the slot from. Q is a list's seal quorum.
+    /// Decides whether enough voters have left each old voter list, and which peers to fetch the slot from. The goal is to find every
+    /// completed write. Q is the number of voters that must leave a list (``QuorumSizes/sealQuorum(of:)``).
     ///
     /// Any Q voters of a list together know every write that completed in that list. If Q voters voted under the same placement, they also
-    /// know all earlier writes. Otherwise the older lists must be consulted too, because a peer that never voted may lack their writes.
+    /// know all earlier writes. Otherwise the older lists must be consulted too, because a peer that never voted may lack earlier writes.
     ///
-    /// A peer discards a slot only after all voters of a later list have its data and are voting. The peer then reports that later list.
+    /// A peer discards a slot only after the slot's new voters all have the data and are voting. The peer then reports those new voters.
     ///
     /// Before a peer votes, it learns the times of all earlier votes (``propagateVoteTimes(_:)``). Clock readings therefore show which list
-    /// came first, and a list can be skipped if Q voters voted after that list's time.
+    /// came first. A list can be skipped if Q peers voted after the list's time (``VoterList/since``).
     ///
-    /// A peer that voted under several placements may have forgotten the lists in between, although it had their data when it voted. The
-    /// first attempt therefore counts only each peer's last vote. If that is not enough, a second attempt counts every vote whose time is
-    /// known, and also fetches the slot from Q of the peers that cast those votes.
+    /// There are two attempts. The first counts only each peer's most recent vote, because a peer that voted under several placements may
+    /// have forgotten the lists in between. If that is not enough, the second attempt counts every vote whose time is known. It also
+    /// fetches the slot from Q of the peers that cast those votes, because they had the forgotten lists' data when they voted.
     func decide(_ slot: Slot) -> Decision {
         let decision = decide(slot, byEarlierVotes: false)
         if case .wait = decision { return self.decide(slot, byEarlierVotes: true) }
@@ -105,8 +106,8 @@ extension VoterMachine {
             hasOpenList = true
             let votedQuorums = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
             for peers in votedQuorums.isEmpty ? [summary.left] : Array(votedQuorums) {
-                // This peer belongs to the seal quorum, so it needs no other peer's data. The shortcut is unsafe if the new list has a
-                // smaller seal quorum, because a successor might then consult too few of the new list's voters.
+                // This peer is one of the Q voters, so it can skip the fetch. That is unsafe if the current list has a smaller Q than the
+                // old list, because a future voter might then consult too few of the current voters.
                 if peers.contains(me), quorum <= currentQuorum {
                     isFullMerge = false
                     continue
@@ -121,8 +122,8 @@ extension VoterMachine {
         return hasOpenList ? .fetch(fetchFrom, isFullMerge: isFullMerge) : .noEarlierVotes
     }
 
-    /// Sends another seal to each peer that does not know the time of the latest vote yet. After a failure, that peer may be the only one
-    /// left who can tell a future voter that our vote came later.
+    /// Sends the time of the slot's most recent vote, in another seal, to each peer that does not know it yet. After a failure, any of
+    /// those peers may be the only one left that can tell a future voter in which order the votes were cast.
     mutating func propagateVoteTimes(_ slot: Slot) {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
         since = max(since, latest)

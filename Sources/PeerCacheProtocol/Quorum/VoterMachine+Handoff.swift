@@ -2,7 +2,7 @@ internal import PeerCacheCore
 
 /// Cleans up after a placement change. A peer keeps the entries of a slot that has moved away until all the new voters are voting.
 extension VoterMachine {
-    /// Polls the voters of the slots that this peer has lost or votes on. Once all of them are voting, the old lists can be dropped.
+    /// Asks other voters whether they have started voting. When all of a slot's voters have started, this peer drops the slot's old state.
     mutating func query(_ effects: inout [Effect]) {
         guard queryAt.map({ $0 <= now }) ?? true else { return }
         queryAt = now + configuration.queryInterval
@@ -21,7 +21,7 @@ extension VoterMachine {
         calls.values.contains { if case .query(peer, _) = $0 { true } else { false } }  // The order does not matter.
     }
 
-    /// The slots whose entries or lists this peer keeps only until all their voters are voting.
+    /// The slots for which this peer still has old entries or old voter lists. It drops those when all of the slot's voters are voting.
     private var slotsAwaitingCleanup: SlotSet {
         storedSlots.subtracting(assignedSlots).union(slotsWithLists).subtracting(nonVotingSlots).subtracting(handedOffSlots)
     }
@@ -44,14 +44,16 @@ extension VoterMachine {
         for slot in response.voting.intersection(slots).intersection(slotsAwaitingCleanup).slots { finish(slot, &effects) }
     }
 
-    /// Drops a slot's old lists once all its voters are voting. From then on, seals concern only the current list or a newer one.
+    /// Drops a slot's old voter lists. All current voters are voting, so no future seal will ask about those lists.
     private mutating func close(_ slot: Slot) {
         lists[slot.index] = OpenLists()
         slotsWithLists.remove(slot)
     }
 
-    /// Discards a slot, because its new voters have all of this peer's data. This peer keeps reporting the new voters' list until it votes
-    /// on the slot again, or sees that all voters of a later list are voting.
+    /// Discards a slot that has moved away, because its new voters now have all of this peer's data.
+    ///
+    /// This peer records who the new voters are, so that it can tell other peers where to fetch the data. It no longer needs that record
+    /// when it votes on the slot again. A newer record replaces it when the slot moves again and all of the next voters are voting.
     private mutating func discard(_ slot: Slot, _ effects: inout [Effect]) {
         lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])
         slotsWithLists.insert(slot)

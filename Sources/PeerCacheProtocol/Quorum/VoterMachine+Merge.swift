@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
-/// Fetches a slot's entries and eviction watermarks from its former voters. If a former voter lacks an entry and its watermark has reached
-/// the entry's stamp, that voter may have dropped a newer entry for the key. The entry is therefore discarded.
+/// Fetches a slot's entries and eviction watermarks from its former voters. Suppose that voter A has an entry and voter B does not. If B's
+/// watermark has reached the entry's stamp, B may have dropped a newer entry for the key, so this peer discards the entry from A.
 extension VoterMachine {
     /// Fetches the slot from these peers. This peer starts voting once it has merged the data of all of them.
     mutating func fetch(_ slot: Slot, from peers: [PeerID]) {

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Seals the former voters of a slot, and starts voting once enough of them have left their lists.
+/// Seals the former voters of a slot, and starts voting when enough of them have promised to stop.
 extension VoterMachine {
     // MARK: Sending seals
 
@@ -23,7 +23,7 @@ extension VoterMachine {
         evaluate(slot, &effects)
     }
 
-    /// Returns the voters of the slot and of its open lists, or all members if no list is known.
+    /// Returns the peers to seal, which are the slot's current and former voters. If no former voters are known, returns all members.
     private func recipients(_ slot: Slot) -> [PeerID] {
         let open = lists[slot.index].lists
         if open.isEmpty { return present }
@@ -41,7 +41,7 @@ extension VoterMachine {
         guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
         resealCount += 1
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
-            // Every eighth round seals all members, because the known voters may be unaware of some earlier lists.
+            // In every eighth round, seal all members, because the voters that we know of may be unaware of some earlier lists.
             for peer in resealCount % 8 == 0 ? present : recipients(slot) { pendingSeals.insert(slot, for: peer) }
         }
     }

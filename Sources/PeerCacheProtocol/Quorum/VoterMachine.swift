@@ -12,11 +12,13 @@ package struct VoterMachine: Sendable {
     let configuration: VoterConfiguration
 
     package internal(set) var placement = Placement.empty
-    /// The clock reading at which this peer adopted the placement.
+    /// The clock reading at which this peer switched to the current placement.
     var adoptedAt: UInt64 = 0
-    /// The later of `adoptedAt` and the time of the last known vote under an earlier placement. Seals from other peers can raise it.
+    /// The time that this peer reports for the current placement, so that future voters can tell in which order the placements came. It
+    /// starts at `adoptedAt`. This peer raises it if a seal carries a higher time, or if some peer voted under an old placement at a higher
+    /// clock reading.
     var since: UInt64 = 0
-    /// The clock reading of this peer's last vote under the current placement.
+    /// The clock reading at which this peer most recently started voting on a slot under the current placement.
     var votedAt: UInt64 = 0
     var placementChangedAt = Instant.zero
     var present: [PeerID] = []
@@ -25,16 +27,15 @@ package struct VoterMachine: Sendable {
     package internal(set) var voting = SlotSet()
     /// The slots for which this peer has received a seal. The seal's sender may already be voting on them under the current placement.
     var sealedByOthers = SlotSet()
-    /// For each slot, the voter lists of earlier placements that may still form a quorum. Closed lists are kept too until all current
-    /// voters are voting, because this peer must report those lists to the voters that are still waiting.
+    /// For each slot, the voters that it had under earlier placements. A list is *open* while its voters may still form a quorum. This peer
+    /// keeps closed lists too until all current voters are voting, because it must report them to the voters that are still waiting.
     package var lists: [OpenLists]
-    /// The slots for which this peer fetched everything that any voter knew before it started voting.
+    /// The slots for which this peer fetched the data of all earlier voters before it started voting. It has every earlier write to them.
     var fullyMergedSlots = SlotSet()
     /// The slots that have entries in ``lists``.
     var slotsWithLists = SlotSet()
     /// The slots that have moved to other peers, all of which have confirmed that they are voting.
     var handedOffSlots = SlotSet()
-    /// The slots for which this peer stores data.
     package internal(set) var storedSlots = SlotSet()
     /// For each slot, the clock reading at which this peer last discarded it, or zero.
     var discardedAt: [UInt64]
@@ -56,7 +57,7 @@ package struct VoterMachine: Sendable {
     /// Whether this peer has stopped waiting for voters that have not responded under this placement.
     var hasStoppedWaiting = false
 
-    /// The slots whose pending fetch covers everything that any voter knows.
+    /// The slots that will be added to ``fullyMergedSlots`` when their fetch has finished.
     var pendingFullMerges = SlotSet()
     var sources = SortedMap<PeerID, SlotQueue>()
     /// For each slot, the number of sources that remain to be fetched. Zero means that no fetch is in progress.
@@ -79,7 +80,8 @@ package struct VoterMachine: Sendable {
         var since: UInt64 = 0
         /// The times at which the peer discarded slots, from its latest response about each slot.
         var times: [(slots: SlotSet, discardTimes: [SlotsSince])] = []
-        /// The voter lists that include the peer, keyed by ``VoterList/votersSum`` because there may be hundreds. It is never iterated.
+        /// The voter lists that the peer has belonged to. There may be hundreds, so they are looked up by ``VoterList/votersSum``. The
+        /// dictionary is never iterated.
         private var reportedLists: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
 
         func discardedAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.discardTimes[slot] ?? 0 }
@@ -132,7 +134,7 @@ package struct VoterMachine: Sendable {
         lastCall = last
     }
 
-    /// Handles one input and appends its effects. The time is linear in this peer's slots for a placement, or in a response's slots.
+    /// Handles one input and appends its effects. This takes time linear in the number of slots that the input affects.
     package mutating func handle(_ input: Input, now time: Instant, into effects: inout [Effect]) {
         now = max(now, time)
         let before = voting
@@ -222,7 +224,7 @@ package struct VoterMachine: Sendable {
         for slot in configuration.slots where assignedSlots.contains(slot) { reconsider(slot, &effects) }
     }
 
-    /// Records the slot's voters under the old placement as an open list, if this peer or another one may have voted under it.
+    /// Leaves the slot's current voter list. The list is recorded as open if this peer voted in it, or if another peer may have.
     private mutating func leave(_ slot: Slot, closers: [UInt64], shared: inout Set<VoterList>) {
         let isVoting = voting.contains(slot)
         if isVoting {
@@ -258,7 +260,7 @@ package struct VoterMachine: Sendable {
         return response
     }
 
-    /// Records the seal's lists, and that its sender may start voting soon. Returns `false` if a slot would have too many lists.
+    /// Records the seal's voter lists, and that the sender may start voting soon. Returns `false` if a slot would exceed `listsMax`.
     private mutating func recordSeal(_ seal: Seal) -> Bool {
         for open in seal.lists {
             for slot in open.slots where lists[slot.index].lists.count >= configuration.listsMax {

@@ -12,9 +12,9 @@ extension VoterMachine {
     }
 
     package enum Request: Sendable {
-        /// Asks the peer to leave all earlier placements.
+        /// Asks the peer to stop voting under all earlier placements.
         case seal(Seal)
-        /// Fetches and applies a transfer batch. A local entry is dropped if the peer lacks it and has a watermark above its stamp.
+        /// Fetches and applies a transfer batch. Drops each local entry that the source lacks and that is below the source's watermark.
         case pull(PullRequest)
     }
 
@@ -49,9 +49,9 @@ package struct Seal: Hashable, Sendable {
 
     package var placement: UInt64
     package var slots: SlotSet
-    /// The open lists that the sender knows, with their slots.
+    /// The old voter lists that may still form a quorum, as far as the sender knows.
     package var lists: [OpenList]
-    /// The sender's ``VoterList/since`` for this placement, which shows that the placement came after the earlier votes.
+    /// The sender's time for this placement (``VoterList/since``). Future voters use it to tell in which order the placements came.
     package var since: UInt64
     /// Whether the sender only wants ``SealResponse/voting``. A query does not fence the receiver.
     package var isQuery: Bool
@@ -61,7 +61,7 @@ package struct Seal: Hashable, Sendable {
     }
 }
 
-/// A voter list, together with the slots for which it is open.
+/// A voter list, together with the slots on which its voters may still form a quorum.
 package struct OpenList: Hashable, Sendable {
     package var list: VoterList
     package var slots: [Slot]
@@ -77,7 +77,7 @@ package struct SealResponse: Hashable, Sendable {
     package var lists: [OpenList]
     /// The times at which the peer last discarded these slots.
     package var discardTimes: [SlotsSince]
-    /// The time that the peer will report for this placement (``VoterList/since``). Older versions of the library send zero.
+    /// The responding peer's time for this placement (``VoterList/since``). Older versions of the library send zero.
     package var since: UInt64 = 0
     /// The slots on which, as far as the peer knows, a vote was cast under an earlier placement.
     package var previouslyVoted = SlotSet()
@@ -104,9 +104,9 @@ package struct VoterConfiguration: Hashable, Sendable {
     package var voterWaitTime: Duration = .milliseconds(300)
     /// The interval between seals while this peer is waiting to vote. It gradually backs off to `16 * sealInterval`.
     package var sealInterval: Duration = .milliseconds(250)
-    /// How often a peer asks a slot's voters whether they are voting. It asks if it has lost the slot, or was the first to vote on it.
+    /// How often a peer asks a slot's voters whether they have started voting, so that it can drop its old state for the slot.
     package var queryInterval: Duration = .milliseconds(500)
-    /// The maximum number of open lists per slot. A peer that reports more is retried later.
+    /// The maximum number of open voter lists per slot. If a response would exceed the limit, the seal is sent again later.
     package var listsMax = 64
     /// The slots that the machine manages. Only simulations with a few keys use fewer than all.
     package var slotRange = 0..<Slot.count

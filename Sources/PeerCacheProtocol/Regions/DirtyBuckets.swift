@@ -9,7 +9,7 @@ package struct DirtyBuckets: Sendable {
     private var pendingSince: Int64 = 0, nextRepeatAt = Int64.max, laterRepeatAt = Int64.max
     /// The buckets in flight. `new` has those sent for the first time, and `old` has the repeats.
     private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
-    /// The longest wait before a bucket's second invalidation. The later the first invalidation was, the longer that wait is.
+    /// The longest wait before a bucket's second invalidation. Up to this limit, the wait grows with the first invalidation's delay.
     package static let maxRepeatDelay: Int64 = 600_000
 
     package init() {}

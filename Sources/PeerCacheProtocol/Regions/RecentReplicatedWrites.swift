@@ -1,7 +1,7 @@
 package import PeerCacheCore
 
 /// Tracks the buckets in which this replica received writes in the last 15 to 30 seconds, and the slots that changed owners. If an owner
-/// dies before it has sent its invalidations to other regions, its replicas use this to send them. All times are milliseconds.
+/// dies before it has sent its invalidations to other regions, the replicas invalidate these buckets instead. All times are milliseconds.
 package struct RecentReplicatedWrites: Sendable {
     /// How long one generation of records collects writes. It exceeds the time needed to declare an unresponsive peer dead.
     package static let keepFor: Int64 = 15_000

@@ -7,7 +7,8 @@ package struct BatchContext {
     package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
     /// Whether this peer is a replica of the slot for the cache.
     package var isReplica: (CacheIndex, Slot) -> Bool
-    /// Whether the batch's sender is authoritative for the cache. If not, its watermarks and the entries that it lacks prove nothing.
+    /// Whether the sender's data is authoritative for the cache. If it is not, this peer ignores the sender's watermarks, and keeps local
+    /// entries that the sender lacks.
     package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
     /// Returns `false` for a stamp that is too far in the future.
@@ -31,8 +32,8 @@ package struct BatchContext {
         accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.stamp) }
     }
 
-    /// Returns the separate watermarks of the caches that the sender is still fetching. Voters ignore these and use the bucket's watermark,
-    /// which is at least as high.
+    /// Returns the per-cache watermarks that the sender includes for caches that it is still fetching. Returns none if this peer is
+    /// fetching as a voter, because voters use the bucket's watermark, which is at least as high.
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !evictsUnknownCaches else { return [:] }
         return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
@@ -67,7 +68,7 @@ package struct TransferBatchResult {
         package var key: OwnedKey
         package var stamp: Stamp
         package var version: UInt64
-        /// The time to live from the stamp, or `nil` for none. The separate fetch cannot supply it if the value has already expired.
+        /// The time to live, measured from the stamp, or `nil` for none. It is kept here because fetching an expired value omits it.
         package var ttlMilliseconds: UInt64?
     }
 
@@ -103,8 +104,8 @@ extension ByteStore {
     ) -> [UInt8]? {
         var batch = BatchBuilder()
         guard let (slots, next) = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
-        // Read the caches' watermarks last, so that they cover any entry that was dropped while the batch was being built. Send them only
-        // if the batch includes expired values.
+        // Read the per-cache watermarks last, so that they cover any entry that was dropped while the batch was being built. The watermarks
+        // are sent only if the requester asked for expired values.
         let watermarks = withExpired && batch.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
         return batch.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
     }
@@ -161,7 +162,7 @@ extension ByteStore {
     /// entry which the sender has dropped is rejected here too if it arrives late.
     /// - Parameters:
     ///   - request: The request. Buckets of other slots are rejected.
-    ///   - isPossiblyStale: Whether local entries may be stale. If so, those that the sender lacks are dropped if below its watermark.
+    ///   - isPossiblyStale: Whether to drop each local entry that the sender lacks and that is older than the sender's watermark.
     package func merge(
         _ batch: UnsafeRawBufferPointer, request: PullRequest, isPossiblyStale: Bool, _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
@@ -218,8 +219,8 @@ extension ByteStore {
     }
 
     /// Repairs a bucket by taking the newer entries from another replica's batch.
-    /// - Parameter send: Receives each entry that is newer here, or that the other replica lacks and has not dropped. Its content is the
-    ///   tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
+    /// - Parameter send: Called with each local entry that the other replica needs. That replica has either an older entry, or no entry and
+    ///   a lower watermark. The content is the tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
     package func repair(
         _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, _ context: BatchContext,
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void

@@ -7,11 +7,13 @@ extension ByteStore {
     package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
 
     /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
+    ///
+    /// If both sides of a partition wrote a key, the diverged side's value is dropped, because it may be based on a false miss. A
+    /// reloadable cache drops the established side's value too if that value is older. The diverged side may have invalidated it before
+    /// reloading.
     /// - Parameters:
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
-    ///   - isReloadable: Returns whether a cache's values come from a data source. If both sides of a partition wrote a key, the diverged
-    ///     side's value is dropped, because it may have been derived from a false miss. A reloadable cache also drops the established
-    ///     side's value if that is older, because the diverged side may have invalidated the key before loading it.
+    ///   - isReloadable: Returns whether a cache's values come from a data source.
     package func apply(
         batch: UnsafeRawBufferPointer, request: PullRequest, modes: [Slot: BatchMode], isReloadable: (CacheIndex) -> Bool,
         _ context: BatchContext
@@ -62,8 +64,8 @@ extension ByteStore {
         return result
     }
 
-    /// Whether a value read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid. It may not be, because this store may have a
-    /// removal that the source missed. The check also uses watermarks, so it can reject a value that the transfer would keep.
+    /// Whether a value read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid. The source may have missed a removal that this
+    /// store has. The check also uses watermarks, so it can reject a value that the transfer would keep.
     package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
         guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
         return entryInfo(id, key)?.stamp == stamp || wouldAccept(id, key, stamp: stamp, version: version)
@@ -99,8 +101,8 @@ extension ByteStore {
 
     // MARK: Invalidations in versioned caches
 
-    // An invalidation has no source version, so it stores no tombstone and only raises the watermark. If the diverged side lacks an entry
-    // and has a later watermark, it may therefore have invalidated the entry. Dropping the entry is safe, because it can be reloaded.
+    // In a versioned cache, an invalidation leaves no tombstone and only raises the watermark. So if the diverged side lacks an entry and
+    // its watermark is above the entry's stamp, it may have invalidated that entry. Dropping the entry is safe, because it can be reloaded.
 
     /// Drops the local entries that the batch's sender may have invalidated while it was on the diverged side of a partition.
     private func dropInvalidated(
@@ -133,8 +135,8 @@ extension ByteStore {
     }
 
     /// Discards the bucket's local values that the sender's copy replaces.
-    /// - Returns: The tombstones to discard once the sender's watermark has been applied. If such a tombstone stayed, writes to its key
-    ///   would be compared with the tombstone, so a write older than the watermark could be accepted.
+    /// - Returns: The tombstones to discard after applying the sender's watermark. If they stayed, the store would check new writes against
+    ///   the tombstone instead of the watermark, and could accept a write that is older than the watermark.
     @discardableResult
     private func discardReplacedEntries(
         of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp, _ mode: BatchMode,
@@ -149,7 +151,7 @@ extension ByteStore {
         var tombstones: [LocalEntry] = []
         for entry in local where context.isSourceAuthoritative(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
             let cache = entry.id.cache, isListed = sourceEntries[entry.key] != nil
-            // If the sender lacks the key, its watermark shows whether it may have dropped a newer version.
+            // If the sender lacks the key and its watermark has reached our stamp, the sender may have dropped a newer entry.
             let isPossiblyCurrent = isListed || entry.stamp > watermark(cache)
             // Keep a tombstone that may be current, so that the removal survives the merge. In a versioned cache, keep every tombstone,
             // because a watermark cannot replace its source version.

@@ -5,8 +5,10 @@ package import PeerCacheMembership
 ///
 /// The peer regularly asks a set of voters whether they still count it as a member, and holds the lease while a majority has recently said
 /// so. The lease is shorter than the time that the failure detector needs to declare an unresponsive peer dead. A paused or partitioned
-/// owner has therefore stopped serving before another peer replaces it. A peer whose port refuses connections is declared dead much sooner,
-/// and a firewall can cause that for a live peer. Writes therefore need a more recent renewal than reads.
+/// owner has therefore stopped serving before another peer replaces it.
+///
+/// Writes need a more recent renewal than reads, because a peer whose port refuses connections is declared dead much sooner. That can
+/// happen to a live peer if a firewall rejects the connections.
 ///
 /// This is a pure state machine. All times are monotonic nanoseconds.
 package struct OwnershipLease: Sendable {
@@ -26,7 +28,7 @@ package struct OwnershipLease: Sendable {
     private struct Voter: Sendable {
         /// The time at which the latest acknowledged renewal was sent.
         var renewedAt: Int64
-        /// The time at which this peer saw the member declared dead for being unresponsive.
+        /// The time at which this peer learned that the member was declared dead because it stopped responding.
         var lostAt: Int64?
     }
 
@@ -66,15 +68,15 @@ package struct OwnershipLease: Sendable {
         members[me] = Voter(renewedAt: .max / 2)
     }
 
-    /// Whether a voter renews the lease of `member`, which is the requesting peer's entry in the voter's member table.
+    /// Whether a voter should renew another peer's lease. `member` is that peer's entry in the voter's member table.
     package static func grantsRenewal(to member: Member?) -> Bool { member?.status != .dead }
 
     /// The time until which this peer may serve. After a lapse, even a renewed lease stays invalid until the ``ReplicaMachine`` has handled
     /// the lapse and marked the slots as unavailable.
     package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
 
-    /// The time until which this peer may accept writes. In a cluster of two, writes may use the whole lease. A shorter time would not help
-    /// there, because either peer can declare the other crashed by itself and continue alone.
+    /// The time until which this peer may accept writes. In a cluster of two, this equals ``validUntil``. Stopping writes sooner would not
+    /// help there, because either peer can declare the other dead without a majority and continue alone.
     package var writableUntil: Int64 { members.keys.count > 2 ? validUntil - (duration - writeDuration) : validUntil }
 
     /// The unhandled change, if there is one. The driver passes its inputs to the machine, and then calls ``acknowledge(_:)``.
@@ -136,8 +138,8 @@ package struct OwnershipLease: Sendable {
         expiry = majorityRenewedAt + duration
     }
 
-    /// Renews this peer's vote for itself. In a cluster of two, the peer with the lower ID is a majority by itself. If it is paused, the
-    /// other peer continues alone after `isolationTimeout`, so the paused peer's own vote has to expire too.
+    /// Renews this peer's vote for its own lease. That vote normally never expires. In a cluster of two, however, the peer with the lower
+    /// ID needs no other vote. Its vote must expire during a long pause, because the other peer continues alone after `isolationTimeout`.
     private mutating func renewOwnVote(now: Int64) {
         if let own = members[me], now >= own.renewedAt + duration {
             generation += 1
@@ -151,8 +153,8 @@ package struct OwnershipLease: Sendable {
     private mutating func followView(now: Int64) {
         guard let view else { return }
         let hasLease = status != .lapsed
-        // A new voter has had no time to respond, so treat it as if it had renewed when the majority last did. A peer that is just starting
-        // has no data at risk, so it treats all voters as if they had renewed now.
+        // A new voter has had no time to respond, so give it the time of the majority's last renewal. If this peer is just starting, it has
+        // no data at risk, so use the current time instead.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
             let member = view.member(peer), isUnresponsive = member?.status == .dead && member?.cause == .silent
@@ -167,7 +169,7 @@ package struct OwnershipLease: Sendable {
         for member in view.placed where !members.contains(member.id) { members[member.id] = Voter(renewedAt: inherited) }
     }
 
-    /// The latest time at which a majority of the voters had acknowledged a renewal. The voter with the lowest ID breaks a tie.
+    /// The time of the most recent renewal that a majority of the voters has acknowledged. The voter with the lowest ID breaks a tie.
     private var majorityRenewedAt: Int64 {
         let votes = members.values.prefix(Self.maxVoters).enumerated().map { (time: $1.renewedAt, weight: $0 == 0 ? 3 : 2) }
         var weight = 0

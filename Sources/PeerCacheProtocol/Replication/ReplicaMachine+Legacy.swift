@@ -2,15 +2,15 @@ package import PeerCacheCore
 
 /// The response to a `claim` request on the wire.
 ///
-/// Peers of commit a5176cb do not know ``report``, and describe their copies with the other properties. Once those peers no longer need to
-/// join, this file can be deleted and the report can replace this type.
+/// Peers running the old version at commit a5176cb do not know ``report``, and describe their copies with the other properties. When
+/// support for that version ends, this file can be deleted and the report can replace this type.
 package struct ReportResponse: Hashable, Sendable {
     package var report: SlotReport?
-    /// The slots that the peer has in full. If a slot is also in ``partial``, the peer lacks the caches that have a low `copies` setting.
+    /// The slots that the peer has in full. A slot that is also in ``partial`` is complete except for the caches with few `copies`.
     package var complete: SlotSet
     /// The slots of which the peer has some entries.
     package var partial: SlotSet
-    /// The slots that the peer owned last, with the clock readings at which it took them over.
+    /// The slots of which the peer was the most recent owner, with the clock readings at which it took them over.
     package var owned: [SlotsSince]
 
     package init(report: SlotReport? = nil, complete: SlotSet = .init(), partial: SlotSet = .init(), owned: [SlotsSince] = []) {
@@ -18,7 +18,7 @@ package struct ReportResponse: Hashable, Sendable {
     }
 }
 
-/// Translates between reports and the responses of a5176cb, so that both versions can share a cluster during a rolling deploy.
+/// Converts reports to and from the format of commit a5176cb, so that old and new versions can share a cluster during a rolling deploy.
 extension ReplicaMachine {
     func legacyReport(from response: ReportResponse, of slots: SlotSet, by peer: PeerID) -> SlotReport {
         // A legacy peer does not report when its group was founded. Use the peer's start time, because the group is at least that old.

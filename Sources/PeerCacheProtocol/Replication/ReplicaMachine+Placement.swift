@@ -27,7 +27,7 @@ extension ReplicaMachine {
                 states[slot].copy = SlotCopy(origin: origin, rank: newRank)
                 effects.append(.store(slot, .adopt))
             }
-            // This peer was not the outgoing owner, so that owner may have accepted writes that this copy lacks.
+            // The slot is moving away from another peer, which may have accepted writes that this peer's copy lacks.
             if hasNewOwner, oldRank != 0 { states[slot].copy?.isLastOwner = false }
             if wasOwnerlessTooLong, hadCopy { states[slot].copy?.isStale = true }
             let gainsCaches =
@@ -50,7 +50,7 @@ extension ReplicaMachine {
         if isMergingWithOlderGroup { retakeOwnedSlots(&effects) } else { restartTakeover(&effects) }
     }
 
-    /// Whether a peer at rank `lower` stores some cache that a peer at rank `higher` does not.
+    /// Whether some cache is stored at rank `lower` of a slot's preference list, but has too few copies to be stored at rank `higher`.
     func hasCaches(between lower: UInt8, and higher: UInt8) -> Bool { copies.contains { lower < $0 && $0 <= higher } }
 
     /// The clock reading at which a member of the placement started.

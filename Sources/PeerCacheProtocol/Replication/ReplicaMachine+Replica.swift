@@ -2,7 +2,7 @@ package import PeerCacheCore
 
 /// Keeps replicas in sync with their owners (`Protocol.md, "Replicas"`).
 extension ReplicaMachine {
-    /// The slots that this peer polls one member about, until that member serves them or has copied them.
+    /// The state of polling one member. This peer polls an owner until it serves the slots, and a new replica until it has copied them.
     struct OwnerPoll: Sendable {
         var slots = SlotSet()
         var call: CallID?
@@ -21,8 +21,8 @@ extension ReplicaMachine {
         }
     }
 
-    /// Keeps the entries that this peer no longer replicates until the replicas that take its place have copied the slot. Otherwise the
-    /// owner would have the only copy for a while, and one crash would lose the slot. The replicas are polled from the highest rank down.
+    /// Waits for the slot's new replicas to copy it before this peer discards its own entries. Otherwise the owner would have the only copy
+    /// for a while, and one crash would lose the slot. The replicas are polled from the highest rank down.
     /// - Returns: Whether there is anything to wait for.
     private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
@@ -78,7 +78,7 @@ extension ReplicaMachine {
         }
     }
 
-    /// Once the owner serves the slot, discards the entries that this peer no longer replicates and copies those that it lacks.
+    /// Syncs with an owner that now serves the slot. Discards the entries that this peer no longer replicates, and copies missing ones.
     private mutating func follow(_ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         let rank = states[slot].rank
         guard var own = states[slot].copy, rank < maxCopies else {
@@ -106,7 +106,7 @@ extension ReplicaMachine {
         var replicated: [Slot] = [], affectsTakeover = false
         for slot in slots.slots {
             guard let copy = states[slot].copy else { continue }
-            // The slot's most recent owner has every write, unless a new owner has written since. So believe only the new owner.
+            // If this peer was the slot's last owner, only a new owner can have writes that this peer lacks. Ignore any other reporter.
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
             states[slot].copy?.isStale = true
             states[slot].needsTransfer = true
@@ -134,7 +134,7 @@ extension ReplicaMachine {
     }
 
     /// Whether a replica may have taken a slot over while this peer was out of contact. Such a replica must not be told that it missed
-    /// writes. It would mark its newer copy as stale, and the next takeover would then start from this peer's older copy.
+    /// writes. If it were, it would mark its newer copy as stale, and the next takeover would start from this peer's older copy.
     private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
         guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
         if let remote = takeover?.reports[peer]?[slot] { return remote.origin != own.origin || remote.term > own.term }

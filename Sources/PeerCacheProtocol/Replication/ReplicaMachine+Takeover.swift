@@ -23,7 +23,7 @@ extension ReplicaMachine {
 
     mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
         leaseStatus = status
-        // The unreachable peers may still be running. Treat this group as newly founded, so that their copies win in a later merge.
+        // The unreachable peers may still be running. Treat our group as newly founded, so that the older group wins a later merge.
         if status == .heldInIsolation { origin = now.hlc }
         // Other members may have taken over while the lease had lapsed.
         retakeOwnedSlots(&effects)

@@ -48,8 +48,8 @@ extension ReplicaMachine {
         return part
     }
 
-    /// Returns the member from which the slot is being copied, if that copy is the last step of the takeover. No peer accepts writes to the
-    /// slot during the takeover, so that member's values are current (`Protocol.md, "Takeover"`).
+    /// Returns the member that can answer reads while this peer takes the slot over. There is such a member only if the sole remaining step
+    /// is to copy the slot from it. Its values are current, because no peer accepts writes during a takeover (`Protocol.md, "Takeover"`).
     package func takeoverSource(of slot: Slot) -> PeerID? {
         guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps, steps.count == 1, case .replace = steps[0].mode
         else { return nil }
@@ -126,7 +126,7 @@ extension ReplicaMachine {
         }
     }
 
-    /// Requests new reports, because a member no longer has a copy that it reported, so the transfer plans are out of date.
+    /// Requests new reports after a source has lost the copy that it reported, because the transfer plans are then out of date.
     private mutating func sourceLostCopy(of slots: [Slot], _ effects: inout [Effect]) {
         awaitOwner(of: slots.filter { states[$0].rank != 0 }, &effects)
         if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.placementMismatchRetry, &effects) }

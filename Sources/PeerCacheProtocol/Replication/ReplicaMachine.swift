@@ -102,12 +102,12 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// Answers another member's report request. The driver calls this only if both peers have the same placement. An answer therefore
-    /// proves that this peer has stopped serving the slots that the placement gives to others.
+    /// proves that this peer has stopped serving every slot that it no longer owns.
     package mutating func answer(
         to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
     ) -> ReportResponse {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
-        // A new member discards its copies once it learns that the owner is serving. Hide that until it has reported those copies to us.
+        // Do not tell a new member that we are serving until it has reported its copies. It would discard them before we had seen them.
         let hasReported = !newMembers.contains(requester)
         let report = SlotReport(origin: leaseStatus == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
@@ -118,7 +118,7 @@ package struct ReplicaMachine: Sendable {
             copy.isCatchingUp = states[slot].needsTransfer && states[slot].rank != 0 && states[slot].rank < maxCopies
             return copy
         }
-        // If the requester owns a slot, it is about to take the slot over, so wait until it serves the slot again.
+        // An owner asks about its slots when it is taking them over. Wait until it serves them again.
         let requesterIndex = placement.index(of: requester)
         awaitOwner(of: slots.slots.filter { states[$0].copy != nil && placement.rank(of: requesterIndex, in: $0) == 0 }, &effects)
         return legacyAnswer(with: report, of: slots, to: requester)

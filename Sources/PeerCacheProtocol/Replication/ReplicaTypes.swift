@@ -56,7 +56,7 @@ extension ReplicaMachine {
         case pull(PullRequest, since: UInt64, placement: UInt64)
         /// Asks which of these buckets differ.
         case compare([BucketIndex])
-        /// Brings both copies of a bucket to the newer version of each entry.
+        /// Repairs a bucket, so that both peers have the newer version of each entry.
         case repair(BucketIndex)
     }
 
@@ -70,7 +70,6 @@ extension ReplicaMachine {
         case noCopy
         case differ([BucketIndex])
         case repaired(bytes: Int)
-        /// The call failed.
         case none
     }
 

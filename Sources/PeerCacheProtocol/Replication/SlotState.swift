@@ -2,21 +2,21 @@ internal import PeerCacheCore
 
 /// Describes one peer's copy of a slot, so that a new owner can choose the best copy.
 package struct SlotCopy: Hashable, Sendable {
-    /// The clock reading at which the group of peers that wrote this copy was founded. When two groups merge, the older group's copies take
-    /// precedence. Zero means unknown, and the receiver of a report then assumes its own origin.
+    /// Identifies the group of peers that wrote this copy, by the clock reading at which the group was founded. When two groups merge, the
+    /// older group's copies take precedence. Zero means unknown, in which case the receiver of a report assumes its own origin.
     package var origin: UInt64 = 0
-    /// The clock reading at which the owner of this copy took the slot over. That owner's stamps are at or above it, and the stamps of
-    /// earlier owners are below it.
+    /// Identifies the owner that wrote this copy, by the clock reading at which that owner took the slot over. That owner's stamps are at
+    /// or above the term, and the stamps of earlier owners are below it.
     package var term: UInt64 = 0
-    /// The previous owner's term if it handed the slot off cleanly, or zero. A replica that was in sync then is still in sync now.
+    /// The previous owner's term if the handoff was clean, or zero. After a clean handoff, replicas from that term are still in sync.
     package var previousTerm: UInt64 = 0
-    /// The rank at which this peer received the copy. The copy covers only the caches whose `copies` setting is greater than the rank.
+    /// This peer's position in the slot's preference list when it received the copy. The copy includes only caches with `copies > rank`.
     package var rank: UInt8 = 0
-    /// The copy has the whole slot as of the start of ``term``, and has received the replicated writes since.
+    /// The copy has everything that the slot contained when ``term`` began, and has received the replicated writes after that.
     package var isComplete = false
     /// The copy is known to have missed writes.
     package var isStale = false
-    /// This peer was the owner during ``term``, and no more than one other peer can have taken over since.
+    /// This peer was the owner during ``term``, and the slot has changed owners at most one time after that.
     package var isLastOwner = false
     /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
     package var isDormant = false

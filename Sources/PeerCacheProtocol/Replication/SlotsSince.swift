@@ -3,8 +3,8 @@ package import PeerCacheCore
 /// A set of slots with the clock reading at which a peer took them over or discarded them.
 package struct SlotsSince: Hashable, Sendable {
     /// The maximum number of distinct readings, in memory and on the wire. Beyond this limit, the earliest readings are rounded up. At
-    /// worst, this makes the wrong former owner look like the latest one. It can also delay a vote, because a peer that seems to have
-    /// discarded a slot later counts toward fewer voter lists.
+    /// worst, rounding makes the wrong peer look like the most recent owner. Rounding can also delay voting, because a peer may seem to
+    /// have discarded data that it still has.
     package static let countMax = 32
 
     package var since: UInt64

@@ -2,14 +2,14 @@ package import PeerCacheCore
 
 /// How the entries of a transfer batch are combined with the local ones. The associated values are clock readings.
 package enum BatchMode: Hashable, Sendable {
-    /// The batch replaces the local copy. Local writes at or after the reading are newer than the batch, so they are kept.
+    /// The batch replaces the local copy. Local writes at or after `keepingSince` are newer than the batch, so they are kept.
     case replace(keepingSince: UInt64)
-    /// The batch replaces a local copy that has diverged, because a separate group of peers has been writing to it since the reading.
+    /// The batch replaces a local copy that has diverged. A separate group of peers began writing to that copy at the time `since`.
     case replaceDiverged(since: UInt64)
-    /// The batch adds the writes at or after the reading, which the local copy may have missed when the owner crashed.
+    /// The batch adds the writes made at or after the time `since`. The local copy may have missed them when the owner crashed.
     case merge(since: UInt64)
-    /// The batch comes from a copy that a separate group of peers has been writing to since the reading. Removals from before the reading
-    /// are applied too, because that group may have acknowledged them before it noticed the partition.
+    /// The batch comes from a copy that has diverged. A separate group of peers began writing to that copy at the time `since`. Removals
+    /// from before that time are applied too, because the group may have acknowledged them before it noticed the partition.
     case mergeDiverged(since: UInt64)
     /// The batch comes from another group's stale copy. Its values may be outdated, so only its removals are applied.
     case mergeRemovals
@@ -63,7 +63,7 @@ extension TransferPlan {
         var all = others
         all.append((me, own))
         for index in all.indices where all[index].copy.origin == 0 { all[index].copy.origin = origin }
-        // If a group continued in isolation while a peer was paused, the paused peer's copy is stale despite its earlier origin.
+        // If other peers continued on their own while a peer was paused, the paused peer's copy is stale, even though its group is older.
         let successors = all.map(\.copy).filter { $0.isComplete && !$0.isDormant && !$0.isStale && !startTimes.contains($0.origin) }
         for index in all.indices where all[index].copy.isDormant && successors.contains(where: { $0.origin > all[index].copy.origin }) {
             all[index].copy.isStale = true
@@ -78,7 +78,7 @@ extension TransferPlan {
         // The last owner has every write, so the other copies have nothing to add.
         let isOrderly = base?.copy.isLastOwner == true && baseTerm == latestTerm
 
-        /// The clock reading from which a copy may have writes that the established group never saw.
+        /// Returns the clock reading at which a copy diverged from the oldest group's copies, or `nil` if it has not diverged.
         func divergence(of copy: SlotCopy) -> UInt64? {
             if copy.origin != established { return copy.origin }
             return copy.isLastOwner && copy.term < baseTerm ? baseTerm : nil
@@ -97,11 +97,11 @@ extension TransferPlan {
         let rest = all.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
         let stepsForBase = steps.count
         for (peer, copy) in rest where !isOrderly && divergence(of: copy) == nil && (base != nil || !copy.isStale) {
-            // Fill an empty copy with a replacement. A merge could reject entries because of watermarks that the same batch has raised.
+            // If the local copy is empty, replace it instead of merging. A merge could reject entries below watermarks from the same batch.
             let isFirstCopy = base == nil && steps.isEmpty && (own.isEmpty || own.isStale)
             steps.append(Step(peer, isFirstCopy ? .replace(keepingSince: 0) : .merge(since: baseTerm)))
         }
-        // A value from a diverged copy never replaces an existing value, so merge the last owners' copies first. They are the newest.
+        // Merge the copies of former owners first. They have the newest values, and merging a diverged copy never overwrites a value.
         for isLastOwner in [true, false] {
             for (peer, copy) in rest where !copy.isStale && copy.isLastOwner == isLastOwner {
                 if let since = divergence(of: copy) { steps.append(Step(peer, .mergeDiverged(since: since))) }
@@ -118,7 +118,8 @@ extension TransferPlan {
         }
     }
 
-    /// Chooses the complete copy of the latest term that covers the most caches. This peer's copy is listed last, and wins a tie.
+    /// Chooses the best of the complete copies. Among those with the latest term, it prefers the copy that includes the most caches. This
+    /// peer's copy is listed last, and wins a tie.
     private static func best(of all: [(peer: PeerID, copy: SlotCopy)]) -> (peer: PeerID, copy: SlotCopy)? {
         let usable = all.filter { $0.copy.isComplete && !$0.copy.isStale }
         guard let latest = usable.max(by: { $0.copy.term < $1.copy.term })?.copy else { return nil }

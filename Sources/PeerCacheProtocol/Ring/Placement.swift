@@ -28,8 +28,8 @@ package enum PlacementError: Error, Hashable, Sendable {
 
 /// Assigns each slot an ordered list of peers, starting with its owner. A placement is immutable, and depends only on the member set.
 ///
-/// `PlacementBuilder` describes the rules. The first r ranks do not depend on how many more are computed, so peers that keep different
-/// numbers of replicas agree with each other.
+/// A peer's position in a slot's list is its *rank*. Computing more ranks never changes the lower ones, so peers agree with each other even
+/// if they keep different numbers of replicas. `PlacementBuilder` describes the rules.
 package struct Placement: Sendable {
     /// A digest of the member table, supplied by the caller. It covers departed members too, so if a member joins and leaves again, the
     /// digest does not return to its earlier value.

@@ -117,7 +117,7 @@ struct PlacementBuilder: ~Copyable {
 
     /// Whether a peer is eligible for this rank, given the peers at the slot's lower ranks.
     private func isEligible(_ peer: Int, _ slot: Int, _ rank: Int) -> Bool {
-        // The lower ranks use one zone each. If that leaves a zone unused, the peer must be in an unused zone.
+        // Each lower rank uses a different zone. If any zone is still unused, this peer must be in an unused zone.
         let needsNewZone = rank < zoneCount
         let start = slot * ranks
         for position in start..<start + rank {
@@ -171,9 +171,9 @@ struct PlacementBuilder: ~Copyable {
         return best
     }
 
-    /// Makes room at an eligible peer when all are full, which happens with very unequal weights or barely more peers than ranks. It finds
-    /// an earlier slot whose peer is eligible for `slot`, and moves the earlier slot to a peer with room. Lower ranks are not changed, so
-    /// that no rank depends on a higher rank.
+    /// Frees up an eligible peer when all of them are full. That happens with very unequal weights, or with barely more peers than ranks.
+    /// The search finds an earlier slot whose peer is eligible for `slot`, and moves that earlier slot to a peer with room. Lower ranks are
+    /// not changed, so that no rank depends on a higher rank.
     private mutating func makeRoom(_ slot: Int, _ rank: Int) -> Int? {
         // At the last rank, each slot has only one candidate left, so no swap is possible.
         guard peersWithRoom > 0, rank > 0, rank < peers.count - 1 else { return nil }

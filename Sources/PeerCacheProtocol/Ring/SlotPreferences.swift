@@ -2,14 +2,15 @@ internal import PeerCacheCore
 
 /// Lists the nearest peers of each slot, in the order in which `PlacementBuilder` considers them.
 ///
-/// The distance between a peer and a slot depends only on those two. A departure therefore only removes that peer from the lists, and the
-/// next in line is the first replica. This is rendezvous hashing (Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit
-/// Rates", 1998), with exponentially distributed distances for weights (Schindelhauer and Schomaker, "Weighted Distributed Hash Tables",
-/// 2005).
+/// The distance between a peer and a slot does not depend on any other peer. When an owner leaves, the rest of each list is therefore
+/// unchanged, and the first replica is next in line. This is rendezvous hashing (Thaler and Ravishankar, "Using Name-Based Mappings to
+/// Increase Hit Rates", 1998). Weights use exponentially distributed distances (Schindelhauer and Schomaker, "Weighted Distributed Hash
+/// Tables", 2005).
 ///
-/// There are two differences. First, each peer visits the slots in its own pseudo-random order, as in Maglev (Eisenbud et al., 2016), and
-/// its k-th visit gets roughly the k-th smallest distance. Independent distances would double the variance of the shares, so the load bound
-/// would move more slots. Second, visits stop once the lists are long enough, so the work does not grow with the number of peers.
+/// This type departs from rendezvous hashing in two ways. First, each peer visits the slots in its own pseudo-random order, as in Maglev
+/// (Eisenbud et al., 2016), and its k-th visit gets roughly the k-th smallest distance. Independent distances would double the variance of
+/// the peers' shares, so the load bound would move more slots. Second, the visits stop when the lists are long enough, so the work does not
+/// grow with the number of peers.
 struct SlotPreferences: ~Copyable {
     /// All visits, sorted by slot and then by distance. The upper 48 bits hold the distance, and the lower 16 hold the peer.
     private let visits: UnsafeMutableBufferPointer<UInt64>
@@ -23,7 +24,7 @@ struct SlotPreferences: ~Copyable {
     init(peers: [(id: PeerID, weight: Int)]) {
         let weight = peers.reduce(0) { $0 + $1.weight }
         let maxDistance = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
-        // On average, each slot gets `depth` visits. Each peer can exceed its share of these by two visits, one of them through rounding.
+        // On average, each slot gets `depth` visits. Allow two extra visits per peer, of which one is needed for rounding.
         let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
         let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
         let slots = UnsafeMutableBufferPointer<UInt16>.allocate(capacity: visitsMax)

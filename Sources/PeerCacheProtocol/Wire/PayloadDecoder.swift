@@ -12,7 +12,7 @@ package enum PayloadDecoder {
         package var entries: [WireEntry]
         /// The separate watermarks of caches that the sender is still fetching. Caches are identified by index, as in an entry.
         package var cacheWatermarks: [(cache: Int, stamp: Stamp)] = []
-        /// The watermarks of whole caches, by name. Where one is lower than ``watermark``, it applies instead. All buckets share this list.
+        /// Per-cache watermarks, by cache name. A cache uses the lower of its own watermark and ``watermark``. All buckets share this list.
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 

@@ -126,7 +126,7 @@ package struct BatchBuilder: ~Copyable {
     /// - Parameters:
     ///   - slots: The number of finished slots.
     ///   - next: The bucket at which the first unfinished slot continues.
-    ///   - watermarks: The caches' own watermarks, which limit those of the buckets.
+    ///   - watermarks: Per-cache watermarks. The receiver uses the lower of a cache's watermark and the bucket's watermark.
     package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PayloadEncoder.packed(peercache__page__init) { [cacheNames] page, arena in
@@ -153,8 +153,8 @@ extension [UInt8] {
 }
 
 extension EntryInfo {
-    /// The time to live from the stamp, in milliseconds. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)`` gives the
-    /// same expiry.
+    /// The time to live in milliseconds, measured from the stamp. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)``
+    /// reproduces this entry's expiry.
     package var ttlMilliseconds: UInt64? {
         guard let expiry else { return nil }
         let ticks = UInt64(Swift.max(0, Tick(milliseconds: stamp.milliseconds).distance(to: expiry)))

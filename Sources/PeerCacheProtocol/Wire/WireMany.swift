@@ -91,9 +91,11 @@ package struct WireItem: Hashable, Sendable {
     package var isUnloaded = false
 }
 
-/// The payload of a `getMany` response, whose items can be in any order. Each begins with the key's index (2 bytes), a ``Kind`` (2) and the
-/// value's length (4). For the near cache, the time to live (8), clock (8) and origin (4) follow, and then any tags, preceded by their
-/// length (2). The value comes last. All numbers are little-endian.
+/// The payload of a `getMany` response. Its items can be in any order, and all numbers are little-endian. Each item consists of:
+/// - the key's index (2 bytes), a ``Kind`` (2 bytes) and the value's length (4 bytes);
+/// - if the value may enter the near cache, its time to live (8 bytes), and its stamp's clock (8 bytes) and origin (4 bytes);
+/// - if such a value has tags, their length (2 bytes) and the tags;
+/// - the value.
 package struct WireItems: Sequence, IteratorProtocol {
     private enum Kind: UInt16 { case absent = 0, value = 1, valueWithMetadata = 2, unloaded = 3, valueWithTags = 4 }
 

@@ -17,7 +17,8 @@ package enum RequestKind: UInt32, Sendable {
     /// Returns the peer's clock and replication progress. The first round of `removeAll` needs the clock, and the caller's journal needs
     /// the progress. The request has no side effects, so it also serves as a probe for an unresponsive peer.
     case readClock = 6
-    /// Raises a cache's watermark to the stamp, in the second round of `removeAll`. Commit a5176cb sends it with `tags` to remove tags.
+    /// Raises a cache's watermark to the stamp, in the second round of `removeAll`. Peers running commit a5176cb also use this request to
+    /// remove tags, by setting the `tags` flag.
     case clearCache = 7
     /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
@@ -40,7 +41,7 @@ package enum RequestKind: UInt32, Sendable {
     case removeOlder = 20
     /// Reads a key's entry and latest known stamp from its owner, without loading it.
     case look = 24
-    /// Like `set`, or `remove` with the `tombstone` flag, but only if the key's latest known stamp is still the one that `look` returned.
+    /// Sets or removes a key, but only if the key is unchanged after the caller's `look` request. The `tombstone` flag selects a removal.
     case change = 25
     /// Lists a cache's keys. The request and the response both carry a ``WireListing``.
     case keys = 26
@@ -48,9 +49,9 @@ package enum RequestKind: UInt32, Sendable {
     case introduce = 28
     /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
     case status = 30
-    /// Removes a key that another region has written, unless the local value matches `digest`, which is zero for a removal.
-    /// If `expectedStamp` is set, the request is a conditional write instead: its value is stored if the key still has that stamp. If such
-    /// a request has no value, it only checks the stamp.
+    /// Tells the owner that another region has written a key. The owner removes its value unless the value matches `digest`, which is zero
+    /// if the write was a removal. If `expectedStamp` is set, the owner instead stores the request's value, provided that the key still has
+    /// that stamp. If `expectedStamp` is set and the request has no value, the owner only checks the stamp.
     case outdate = 31
     /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
     case outdateBuckets = 32
@@ -60,7 +61,7 @@ package enum RequestKind: UInt32, Sendable {
     /// Sets several keys, or removes them with the `tombstone` flag. The payload is a ``WirePairs``. The response has the first write's
     /// stamp, and one byte per key, which is 1 if that key must be retried individually.
     case setMany = 34
-    /// Compares stamps of an `Everywhere` value. If the receiver's value is newer, it returns the value. If older, it catches up first.
+    /// Compares the stamps of an `Everywhere` value. A receiver with a newer value returns it. A receiver that is behind catches up first.
     case everywhere = 35
     /// Renews the sender's ``OwnershipLease``. The receiver responds with `notOwner` if it has declared the sender dead.
     case renewLease = 50
@@ -93,44 +94,48 @@ package struct RequestFlags: OptionSet, Sendable {
 
     /// The empty set. It is cheaper than the literal `[]`, which calls an unspecialized initializer at every use.
     package static var none: RequestFlags { RequestFlags(rawValue: 0) }
-    /// The owner is unresponsive, so a replica serves the read from its store and never loads.
+    /// The owner is unresponsive, so the receiving replica should answer the read from its store, without loading.
     package static let fallback = RequestFlags(rawValue: 1)
     /// The write is a removal.
     package static let tombstone = RequestFlags(rawValue: 2)
-    /// For `apply`, the value came from a loader and is subject to the admission policy.
+    /// In an `apply` request, means that the value came from a loader and is subject to the admission policy.
     package static let fill = RequestFlags(rawValue: 4)
-    /// With `fallback`, the sender is fetching the slot and wants the key's entry, or its latest known stamp if there is no entry. For
-    /// `pull`, the transfer is for primary-backup caches, so slots that are stored only for strict caches count as absent.
+    /// Marks a request that is part of a slot transfer. A `get` with this flag and `fallback` asks for the key's entry, or for its latest
+    /// known stamp if there is no entry. A `pull` with this flag treats slots that are stored only for strict caches as absent.
     package static let transfer = RequestFlags(rawValue: 8)
-    /// For `read` and `lock`, the response should include the value.
+    /// In a `read` or `lock` request, asks the receiver to include the value.
     package static let value = RequestFlags(rawValue: 16)
-    /// For `get`, `getMany` and `set`, the caller wants to keep a near-cache entry, provided that it will receive invalidations.
+    /// In a `get`, `getMany` or `set` request, means that the caller wants to keep a near-cache entry and receive invalidations for it.
     package static let near = RequestFlags(rawValue: 1 << 16)
     /// Include the value only if it fits in the response's frame. The caller fetches a larger value later, from the newest replica.
     package static let small = RequestFlags(rawValue: 1 << 17)
-    /// For `pull`, and for `get` with `fallback`, include expired values. The sender keeps them for as long as the receiver does.
+    /// Asks for expired values too, because the sender keeps them as long as the receiver does. Used in `pull`, and in a `fallback` read.
     package static let expired = RequestFlags(rawValue: 1 << 18)
-    /// For `get` in a strict cache, asks for a refresh of the value with this stamp, which the caller has just read. No response is sent.
+    /// In a strict cache's `get` request, asks the owner to refresh the value that has the request's stamp. No response is sent.
     package static let refresh = RequestFlags(rawValue: 1 << 19)
-    /// For `get`, the caller can load the key itself, so the response may be `load`.
+    /// In a `get` request, means that the caller can load the key itself. The owner may then respond with the status `load`.
     package static let loads = RequestFlags(rawValue: 1 << 20)
-    /// For `fill`, pass the value to the waiters without storing it. With `failed`, a value was loaded but is too large to send.
+    /// In a `fill` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also set,
+    /// the caller loaded a value that is too large to send.
     package static let unstored = RequestFlags(rawValue: 1 << 21)
-    /// For `fill`, the loader threw and the payload describes the error. With `tombstone`, the caller has abandoned the load.
+    /// In a `fill` request, means that the loader threw the error that the payload describes. If `tombstone` is also set, the caller has
+    /// abandoned the load instead.
     package static let failed = RequestFlags(rawValue: 1 << 22)
-    /// For `change`, the new value keeps the expiry of the old one.
+    /// In a `change` request, means that the new value keeps the expiry of the old one.
     package static let keepExpiry = RequestFlags(rawValue: 1 << 24)
-    /// For `look`, wait for the key's update lock, because the caller lost a conflict. For `change`, release the lock without writing.
+    /// In a `look` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a `change` request, means
+    /// that the caller releases the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
-    /// For `read`, `get` and `look`, include the value's tags. Only peers of commit a5176cb need the flag; newer peers always send tags.
+    /// Asks for the value's tags in a `read`, `get` or `look` request. Only peers running commit a5176cb omit the tags without this flag.
     package static let tags = RequestFlags(rawValue: 1 << 26)
-    /// Like `loads`, but applies only if the owner has no loader.
+    /// In a `get` request, means that the caller can load the key itself, but wants to do so only if the owner has no loader.
     package static let mayLoad = RequestFlags(rawValue: 1 << 27)
-    /// For `change`, the new value keeps the tags of the old one.
+    /// In a `change` request, means that the new value keeps the tags of the old one.
     package static let keepTags = RequestFlags(rawValue: 1 << 28)
-    /// For `clearCache`, the request comes from another region, which notifies the remaining regions itself.
+    /// In a `clearCache` request, means that the sender is in another region, and that the sender notifies all remaining regions itself.
     package static let fromRegion = RequestFlags(rawValue: 1 << 29)
-    /// For `look`, no write follows, so the caller does not wait for the update lock. Older versions may grant the lock anyway.
+    /// In a `look` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting for the
+    /// key's update lock. An owner running an older version may grant the lock anyway.
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// All flags that this version knows.
     package static let all: RequestFlags = [
@@ -145,7 +150,7 @@ package enum ResponseStatus: UInt32, Sendable {
     case ok = 1
     /// The key has no value. Either the loader found none, or the key is not cached and cannot be loaded.
     case absent = 2
-    /// The receiver is not the owner under its own `placement`. If the digests are equal, it does not serve the slot yet.
+    /// The receiver does not serve the key. If the response's `placement` equals the caller's, the receiver is still taking the slot over.
     case notOwner = 3
     /// The owner has no loader for this cache.
     case noLoader = 4
@@ -158,27 +163,27 @@ package enum ResponseStatus: UInt32, Sendable {
     case unsupported = 8
     // Do not reuse 9 and 11, which older versions send.
     case valueTooLarge = 10
-    /// For `apply`, the receiver already has a newer entry.
+    /// The `apply` request had no effect, because the receiver already has a newer entry.
     case superseded = 12
-    /// For `apply`, the receiver did not keep the entry, but its eviction watermark rejects older writes.
+    /// The receiver of an `apply` request did not keep the entry, but its eviction watermark now rejects older writes.
     case forgotten = 13
-    /// For `apply`, the receiver does not store the slot.
+    /// The receiver of an `apply` request does not store the slot.
     case notHolder = 14
     case clockSkew = 15
     case shuttingDown = 16
     /// The deadline passed at the receiver.
     case timedOut = 17
     case malformed = 18
-    /// For `read` and `store`, the receiver is not voting on the slot yet.
+    /// The receiver of a `read` or `store` request is not voting on the slot yet.
     case abstained = 19
-    /// For `read`, the value exists but was not sent.
+    /// The receiver of a `read` request has a value, but did not send it.
     case held = 20
-    /// For `read`, the entry is a tombstone or has expired.
+    /// The receiver of a `read` request has a tombstone or an expired entry.
     case removed = 21
     /// The `set` or `remove` was not applied, because its deadline had passed. A caller that is still waiting retries.
     case tooLate = 22
-    /// The caller of a `get` with `loads` should load the key under `lease`, and send the result in a `fill`. If the response has a time to
-    /// live, it carries the old value.
+    /// The owner asks the caller to load the key under `lease`, and to send the result in a `fill` request. This answers a `get` that has
+    /// the `loads` flag. If the response has a time to live, it also carries the old value.
     case load = 23
     /// The `change` was not applied, because the key's latest known stamp has changed.
     case overtaken = 24
@@ -206,7 +211,7 @@ package enum WireLimits {
     package static let valueBytesCeiling = 64 * 1024 * 1024
     /// Once a frame reaches this size, the next item starts a new frame.
     package static let frameBytesTarget = 64 * 1024
-    /// Like ``frameBytesTarget``, but counts items. Receivers reject frames that exceed ``itemsMax`` or need too much memory to decode.
+    /// A frame takes no more items after this many. Receivers reject frames that exceed ``itemsMax`` or need too much memory to decode.
     package static let frameItemsTarget = 1024
 }
 
@@ -226,32 +231,32 @@ package struct WireRequest {
     package var value = UnsafeRawBufferPointer(start: nil, count: 0)
     /// The time to live, or `nil` if the entry does not expire.
     package var ttlMilliseconds: UInt64?
-    /// For `set`, `remove` and `change`, this is the caller's clock reading when it sent the request.
+    /// In a `set`, `remove` or `change` request, this is the caller's clock reading when it sent the request.
     package var stamp = Stamp.zero
-    /// For `change`, `outdate` and `validate`, the stamp to compare with. For `set`, `remove` and `setMany`, the time at which the caller's
-    /// last unanswered write began.
+    /// In a `change`, `outdate` or `validate` request, the stamp that the receiver compares with the key's stamp. In a `set`, `remove` or
+    /// `setMany` request, the start time of the caller's last unanswered write. The owner refuses that write if it arrives later.
     package var expectedStamp = Stamp.zero
     package var flags = RequestFlags.none
     /// The size of a value that follows in chunks, or zero if the value is inline.
     package var chunkedBytes: UInt64 = 0
     /// The digest of the sender's placement.
     package var placement: UInt64 = 0
-    /// For `change`, the update lock token from `look`. It shares the `placement` field, where peers of commit a5176cb expect it.
+    /// The update lock token that `look` returned, sent back in `change`. It uses the `placement` field, which commit a5176cb reads.
     package var updateLock: UInt64 {
         get { placement }
         set { placement = newValue }
     }
-    /// For `outdate`, the digest of the value that may be kept. It shares the `placement` field.
+    /// In an `outdate` request, the digest of the value that the receiver may keep. It is stored in the `placement` field.
     package var digest: UInt64 {
         get { placement }
         set { placement = newValue }
     }
-    /// For `setMany`, the jitter that shortens each value's time to live. It shares the `placement` field.
+    /// In a `setMany` request, the jitter that shortens each value's time to live. It is stored in the `placement` field.
     package var jitter: Jitter {
         get { Jitter(scaledFraction: placement) }
         set { placement = newValue.scaledFraction }
     }
-    /// For `fill`, the lease under which the caller loaded the key.
+    /// In a `fill` request, the lease under which the caller loaded the key.
     package var lease: UInt64 = 0
     /// The N, R and W of a strict cache (``QuorumSizes/code``), or zero for other caches.
     package var quorumCode: UInt32 = 0
@@ -262,7 +267,7 @@ package struct WireRequest {
 
     /// The time until which the caller waits, in milliseconds since 1970 by the caller's clock. `UInt64.max` means no limit.
     ///
-    /// This can be before the deadline, because a caller gives up early on an unresponsive owner, except when sending a chunked value.
+    /// This can be before the deadline, because callers give up early on an unresponsive owner. Chunked values get the full deadline.
     package var limitMilliseconds: UInt64 {
         guard deadlineMilliseconds > 0, stamp.clock > 0 else { return .max }
         let deadline = UInt64(deadlineMilliseconds)
@@ -286,15 +291,16 @@ package struct WireResponse {
     package var message = UnsafeRawBufferPointer(start: nil, count: 0)
     package var placement: UInt64 = 0
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
-    /// For `look`, it is the caller's update lock token instead, because peers of commit a5176cb expect the token here. For `outdate`, it
-    /// is 1 if the key may have been written in the receiver's region too.
+    ///
+    /// Two responses reuse this field. A `look` response stores the caller's update lock token here, where peers running commit a5176cb
+    /// expect it. An `outdate` response stores 1 here if the key may have been written in the responding peer's region too.
     package var near: UInt64 = 0
-    /// For the status `load`, the caller's lease to load the key.
+    /// If the status is `load`, the caller's lease to load the key.
     package var lease: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
     package var replicatedThrough: UInt64 = 0
-    /// Why the key was not cached when the request arrived, even if `get` then loaded it. If `inspect` finds no value, `ttlMilliseconds` is
-    /// the time since the value was dropped, and `stamp` is that of its removal.
+    /// Why the key was not cached when the request arrived, even if `get` then loaded it. When `inspect` finds no value, it also sets
+    /// `ttlMilliseconds` to how long ago the value was dropped, and `stamp` to the stamp of the removal.
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.
     package var sourceVersion: UInt64 = 0
@@ -357,7 +363,6 @@ package enum WireMessage {
     case unknownRequest(id: UInt64)
     case response(WireResponse)
     case chunk(id: UInt64, isResponse: Bool, bytes: UnsafeRawBufferPointer)
-    /// The sender acknowledges this many chunks.
     case chunksAcknowledged(chunks: Int)
     case cancel(id: UInt64)
     case invalidation(WireInvalidation)
