@@ -103,7 +103,7 @@ struct Guard: AsyncParsableCommand {
         peer.cache(name, key: Int.self, value: ByteBuffer.self, options: options)
     }
 
-    /// Returns the fewest allocations per operation over several rounds, because other threads in the process allocate occasionally.
+    /// Returns the allocations per operation. Other threads allocate occasionally, so this takes the minimum over several rounds.
     private static func minAllocations(_ body: () async throws -> Void) async throws -> Double {
         var least = Double.infinity
         for _ in 0..<rounds {

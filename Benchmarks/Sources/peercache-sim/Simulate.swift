@@ -129,8 +129,8 @@ struct Simulate: ParsableCommand {
         if !failures.isEmpty { throw ExitCode.failure }
     }
 
-    /// Runs the first seeds again in a second process and returns the hash of those runs. Hash tables iterate in a different order in each
-    /// process, so a different hash reveals nondeterminism.
+    /// Runs the first seeds again in a second process and returns the hash of those runs. If the result differs from this process's hash,
+    /// the simulator is not deterministic. A second process is needed because dictionary order changes only between processes.
     private func hashOfAnotherProcess(runs: Int) throws -> String {
         let process = Process(), output = Pipe()
         process.executableURL = Bundle.main.executableURL

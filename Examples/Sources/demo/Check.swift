@@ -76,7 +76,7 @@ final class CheckEnvironment: Sendable {
         return counts
     }
 
-    /// Returns the products among `ids` that `shop` owns according to `other`.
+    /// Asks the shop `other` who owns each product in `ids`, and returns the products that `shop` owns.
     @concurrent func owned(
         by shop: ShopProcess, of ids: ClosedRange<Int>, asking other: ShopProcess, concurrency: Int = 16
     ) async throws -> [Int] {
@@ -99,7 +99,7 @@ final class CheckEnvironment: Sendable {
     }
 }
 
-/// Counts the background requests to the given shops that have failed since this value was created.
+/// Counts the background requests to the given shops that fail after the watch is created.
 struct FailureWatch {
     private let shops: [ShopProcess]
     private let before: [Int]

@@ -1,7 +1,8 @@
 import ShopAPI
 import Synchronization
 
-/// Check (d) kills one instance under load. The others must keep serving reads and writes, and must have replicas of its entries.
+/// Check (d) kills one instance under load. The survivors must keep serving reads and writes, and must have replicas of the killed
+/// instance's entries.
 struct CheckKill: Check {
     let letter = "d"
     let name = "an instance is killed under load"

@@ -80,8 +80,8 @@ private struct Tally {
     var indeterminate = 0
     var errors: [String] = []
 
-    /// A lower bound on the number of lost increments. If two increments returned the same count, one was lost. The final count alone could
-    /// hide that loss, because an increment with an unknown outcome may have been applied.
+    /// A lower bound on the number of lost increments. If two increments returned the same count, one of them was lost. Checking only the
+    /// final count could miss this loss, because an increment with an unknown outcome may have made up for it.
     func lost(finalCount: Int) -> Int { results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count }
 
     /// A lower bound on the increments that were applied twice or were applied despite being rejected.

@@ -2,8 +2,8 @@ import ShopAPI
 
 /// Check (c) saves the same products through two instances concurrently. Afterwards, every instance must return what the database contains.
 ///
-/// The check would fail if an instance wrote the product to the cache after writing it to the database, because the instance that wrote to
-/// the database first could be the last to write to the cache. `ShopRoutes` invalidates the cached product instead.
+/// This is why `ShopRoutes` invalidates a saved product instead of writing it to the cache. Two concurrent writes could reach the database
+/// in one order and the cache in the opposite order, which would fail this check.
 struct CheckTwoWriters: Check {
     let letter = "c"
     let name = "two instances save the same products at the same time"

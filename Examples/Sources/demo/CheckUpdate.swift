@@ -4,15 +4,16 @@ import ShopAPI
 
 /// Check (b) updates products through one instance. Every other instance must drop its near-cache entry and return the new product.
 ///
-/// The update does not wait for that (`Consistency.md, "Fast caches"`), so a request right after it may still get the old product.
+/// An update does not wait for the other instances to drop their entries (`Consistency.md, "Fast caches"`). A request right after the
+/// update may therefore still get the old product.
 struct CheckUpdate: Check {
     let letter = "b"
     let name = "an update reaches every other instance"
     private static let updates = 30
-    /// The number of reads through each instance before an update, which populate the near caches.
+    /// How often each instance reads the product before the update. These reads populate the near caches.
     private static let readsBefore = 5
-    /// How long an instance may keep returning the old product. An instance that misses the invalidation does so until
-    /// `CacheOptions.nearFor` has passed. The limit is a quarter of that time, so such an instance fails the check.
+    /// How long an instance may keep returning the old product. The limit is a quarter of `CacheOptions.nearFor`, so that the check detects
+    /// a missed invalidation. An instance that missed one would return the old product until its near-cache entry expired.
     private static let stalenessMax = Duration.milliseconds(250)
     private static let timeout = Duration.seconds(5)
 

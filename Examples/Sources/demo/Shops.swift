@@ -71,8 +71,8 @@ final class Shops: Sendable {
         state.withLock { $0.running.removeAll { $0 === shop } }
     }
 
-    /// Waits until every running shop sees exactly as many members as there are running shops and, if `ready` is true, reports that it is
-    /// ready.
+    /// Waits until every running shop reports a member count that equals the number of running shops. If `ready` is true, every shop must
+    /// also report that it is ready.
     /// - Returns: The time spent waiting.
     func waitForCluster(ready: Bool = true, timeout: Duration = .seconds(20)) async throws -> Duration {
         let shops = all

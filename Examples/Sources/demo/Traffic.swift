@@ -24,7 +24,7 @@ final class Traffic: Sendable {
         self.callersPerShop = callersPerShop
     }
 
-    /// Sends traffic to one shop, starting when it is ready and ending when it is retired or the task is cancelled.
+    /// Waits until the shop is ready, then sends it traffic. Stops if the shop no longer takes traffic or the task is cancelled.
     @concurrent func drive(_ shop: ShopProcess) async {
         guard let port = try? await shop.httpPort() else { return }
         let client = ShopClient(shop)
@@ -65,7 +65,9 @@ final class Traffic: Sendable {
                     do {
                         open = try await HTTPConnection.open(port: port)
                     } catch  where shop.isStopping {
-                        return  // No request was lost. A refused connection is how a load balancer learns that the instance is gone.
+                        // Do not count a failure, because no request was sent. A load balancer also takes a refused connection to mean that
+                        // the instance is gone.
+                        return
                     }
                     connection = open
                 }

@@ -19,8 +19,8 @@ final class ProductStore: Sendable {
 
     private struct Queries {
         var total = 0
-        /// The query counts, indexed by product ID. Products that were added later count only towards `total`, which keeps the array
-        /// bounded.
+        /// The query counts of the initial products, indexed by product ID. To keep the array bounded, queries for any other product count
+        /// only towards `total`.
         var byProduct: [Int]
     }
 

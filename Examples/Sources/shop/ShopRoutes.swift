@@ -82,8 +82,8 @@ struct ShopRoutes: Sendable {
         return .noContent
     }
 
-    /// Counts a view. The error status tells the client whether it can retry. After a 503 nothing was counted, but after a 504 the view may
-    /// have been.
+    /// Counts a view. If that fails, the status tells the client whether it can safely retry. A 503 means that the view was not counted. A
+    /// 504 means that the view may have been counted.
     private func addView(_ context: ShopContext) async throws -> ShopViews {
         do {
             return try await views.update(productID(context)) { count in

@@ -5,8 +5,8 @@ public enum GossipBenchmark {
     /// An independent unit of work that can run in parallel with the others.
     typealias Job = @Sendable () -> [GossipMeasurement]
 
-    /// Runs the selected tables as parallel jobs. It reports the results in order, each as soon as all earlier jobs have finished. The same
-    /// options always give the same results, except for results that are measured in wall-clock time.
+    /// Runs the selected tables as parallel jobs and reports the results in order. A job's results are reported when that job and all jobs
+    /// before it have finished. The same options always give the same results, unless a result measures wall-clock time.
     /// - Parameter threads: The number of jobs that run concurrently.
     public static func run(_ options: GossipOptions, threads: Int = 1, _ report: (GossipMeasurement) -> Void) async {
         var cells: [Job] = []

@@ -11,7 +11,8 @@ final class GossipLab {
     private var random: SeededRandom
     private var lostAt: [Int: Int64] = [:]  // Keyed by process number. It is never iterated, so its order does not matter.
     private var known: [Int64] = []
-    private var isKnown: Set<Int> = []  // Each element is observer × 2^20 + subject. It is never iterated.
+    // The failures that each observer has detected, encoded as observer × 2^20 + failed process. The set is never iterated.
+    private var isKnown: Set<Int> = []
 
     init(_ size: Int, lossPercent: UInt32, transport: GossipTransport = .streams, _ configuration: GossipConfiguration, seed: UInt64) {
         var scenario = Scenario(peers: size)
@@ -50,8 +51,8 @@ final class GossipLab {
     func duration(_ range: ClosedRange<Int64>) -> Int64 { random.duration(range) }
     func shuffledSeats() -> [Int] { (0..<size).shuffled(using: &random) }
 
-    /// Fails the processes on `seats` and returns the time that each unpaused survivor took to detect each failure. A failure that is not
-    /// detected in time counts as `limit`.
+    /// Fails the processes on `seats` and measures how long the surviving peers take to notice. Returns one duration for each combination
+    /// of failed process and unpaused survivor. If a survivor does not notice in time, its duration is `limit`.
     func failAndMeasureDetection(_ seats: [Int], silently: Bool, limit: Int64 = 60_000_000_000) -> [Int64] {
         lostAt.removeAll()
         known.removeAll()
@@ -75,7 +76,8 @@ final class GossipLab {
         pause(2 * Self.second...6 * Self.second)
     }
 
-    /// Runs without failures. Returns the message bytes and wire bytes per peer and second, and the number of false positives.
+    /// Runs the cluster without failures. Returns the number of false positives and the bytes that each peer sends per second. `bytes` is
+    /// the size of the gossip messages, and `wire` is the size of all packets.
     func measureIdle(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
         let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.falsePositives.count
         cluster.advance(by: seconds * Self.second)
@@ -86,7 +88,7 @@ final class GossipLab {
         )
     }
 
-    /// Returns the seats of the peers that monitor the process on `seat`, which are the next 12 peers in ID order.
+    /// Returns the seats of the peers that monitor the process on `seat`. A process is monitored by the next 12 peers in ID order.
     func watchers(of seat: Int) -> [Int] {
         guard let number = cluster.process(on: seat) else { return [] }
         let id = cluster.id(number)

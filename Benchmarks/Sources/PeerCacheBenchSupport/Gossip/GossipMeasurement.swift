@@ -50,7 +50,7 @@ public struct GossipOptions: Sendable {
     public var resets = 1_000
     /// The number of random scenarios, each of which simulates one or two minutes.
     public var scenarios = 400
-    /// Whether to also measure the fast gossip profile, and links that drop individual messages.
+    /// Whether to measure two more variants for comparison: the fast gossip profile, and gossip over datagrams instead of streams.
     public var compares = true
     /// The random seed for all rows.
     public var seed: UInt64 = 1

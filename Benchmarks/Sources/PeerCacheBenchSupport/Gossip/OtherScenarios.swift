@@ -53,8 +53,10 @@ struct OtherScenarios {
         return [GossipMeasurement("other.\(size).\(label)-\(minutes)min.healed", healed, "s", bar: bar, basis: "1 partition")]
     }
 
-    /// Replaces every process in turn, in one of three ways: the process restarts quickly, it first leaves gracefully, or a process from
-    /// another cluster uses its address for a while before the replacement starts.
+    /// Replaces every process in turn, in one of three ways:
+    /// - The process crashes and restarts quickly.
+    /// - The process leaves gracefully before its replacement starts.
+    /// - The process crashes, and a peer of another cluster uses its address for a while before the replacement starts.
     private func rollingRestart() -> [GossipMeasurement] {
         let lab = lab(16), cluster = lab.cluster
         var seen = 0.0, ghosts = 0, replaced: [Int] = []

@@ -1,7 +1,7 @@
 internal import SharedSimulation
 
-/// Runs and checks one simulated history for `peercache-sim`. It is either a short history of a strict cache, which must be linearizable,
-/// or a deploy of a primary-backup cache. See `SimulatedQuorum` and `SimulatedReplicas`.
+/// Runs and checks one simulated history for `peercache-sim`. There are two kinds of history. `SimulatedQuorum` runs a short history of a
+/// strict cache, which must be linearizable. `SimulatedReplicas` runs a deploy of a primary-backup cache.
 public struct HistoryRun: Sendable {
     /// The names of all profiles. Besides the strict profiles and `fast`, there are these:
     ///
@@ -22,7 +22,7 @@ public struct HistoryRun: Sendable {
     public let problem: String?
     /// A hash of all events, which is used to check that runs are deterministic.
     public let hash: UInt64
-    /// The number of events of each kind. All strict profiles share one set of names, and all other profiles share another.
+    /// How often each kind of event occurred. The event names depend on whether the profile simulates a strict or a primary-backup cache.
     public let counters: [(name: String, count: Int)]
 
     private static var strict: [String] { QuorumScenario.Profile.allCases.map(\.rawValue) }
@@ -37,8 +37,8 @@ public struct HistoryRun: Sendable {
 
     /// Returns the default profile for a seed. Most seeds get a strict profile, because the other profiles take 200 times as long to run.
     public static func profile(of seed: UInt64) -> String {
-        // A scenario also derives its choices from remainders of the seed. Dividing by primes here keeps the profile independent of those
-        // choices. `surge` is rare because it takes seconds to run.
+        // Each scenario also uses remainders of the seed to choose its settings. The divisors here are primes, so that the choice of
+        // profile is independent of those settings. `surge` is rare because it takes seconds to run.
         if seed % 787 == 0 { return "surge" }
         if seed % 499 == 0 { return "full" }
         if seed % 181 == 0 { return "sessions" }
@@ -64,8 +64,8 @@ public struct HistoryRun: Sendable {
             if profile == "full" { scenario = .init(full: seed) }
             if profile == "fast" {
                 (scenario.operations, scenario.changeInterval) = (300, 50..<400)
-                // Disable partitions, because they can lose writes. If two partitions in a row separate a slot's new owner from its
-                // previous owners, the new owner discards the writes that it accepted between the two partitions.
+                // Disable partitions, because they can lose writes. A slot's new owner may be cut off from the previous owners twice in a
+                // row. The new owner then discards the writes that it accepted between the two partitions.
                 scenario.splits = false
             }
             var simulation = try SimulatedReplicas(replicaMutant?.scenario(seed: seed) ?? scenario)

@@ -16,7 +16,7 @@ final class DeployLoad: @unchecked Sendable {
     private let keys: Int
     private let rate: Int
     private let state = Mutex(State())
-    /// The latencies since ``mark()``. `firstSecond` covers only the first second after that call.
+    /// `recorder` holds the latencies of all reads after the call to ``mark()``. `firstSecond` holds only those of the first second.
     let recorder = LatencyRecorder()
     let firstSecond = LatencyRecorder()
 
@@ -30,7 +30,7 @@ final class DeployLoad: @unchecked Sendable {
 
     var failures: Int { state.withLock { $0.failures } }
 
-    /// Returns the highest ratio of loader calls to reads in any second since ``mark()``.
+    /// Returns the highest ratio of loader calls to reads in any one second after the call to ``mark()``.
     func worst(_ log: LoadLog) -> Double {
         state.withLock { state in
             state.reads.filter { $0.key >= state.markedAt / 1_000_000_000 && $0.value > rate / 4 }

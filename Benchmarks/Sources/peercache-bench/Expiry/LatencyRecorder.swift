@@ -34,8 +34,8 @@ final class MaintenanceThread: Sendable {
 }
 
 extension Clock {
-    /// The wall-clock time at which ``nanoseconds`` was 0, in milliseconds since 1970. Adding it to the monotonic time gives the wall-clock
-    /// time. Reading the wall clock as well would double the cost of timing an operation.
+    /// The offset that converts monotonic time to wall-clock time, in milliseconds. It lets a benchmark read only the monotonic clock.
+    /// Reading both clocks would double the cost of timing an operation.
     private static let origin = milliseconds - nanoseconds / 1_000_000
 
     /// Converts a reading of ``nanoseconds`` to milliseconds since 1970.

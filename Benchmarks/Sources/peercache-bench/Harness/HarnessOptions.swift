@@ -41,8 +41,8 @@ struct HarnessOptions: ParsableArguments {
         return min(max(buffersMegabytes, (share * (valueSize + 200)) >> 20), max(64, half / peers))
     }
 
-    /// The memory in megabytes that a peer needs so that one connection can buffer a value for every caller. That is 16 times the size of
-    /// those values, because a connection may use only a sixteenth of the peer's memory in each direction.
+    /// The megabytes of memory that a peer needs so that one connection can buffer a value for every caller. A connection may use only a
+    /// sixteenth of the peer's memory in each direction, so the peer needs 16 times the total size of the buffered values.
     var buffersMegabytes: Int { max(64, 16 * min(callers, 64) * valueSize >> 20) }
 
     func load(_ caches: [MixedLoad.Cache]) throws -> MixedLoad {

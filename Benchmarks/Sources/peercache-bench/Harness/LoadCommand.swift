@@ -66,7 +66,7 @@ struct LoadCommand: AsyncParsableCommand {
                     + "check the address, --cluster and the secret")
         }
         try await Task.sleep(for: .seconds(1))  // Allow time to discover all peers.
-        // Call `set` to check that the peers have registered the cache. For an unknown cache, `get` would only report a miss.
+        // Call `set` to check that the peers have registered the cache. If they have not, `set` throws, whereas `get` would just miss.
         if options.readRatio < 1 || !noFill {
             do { try await observer.cache.set(Workload.key(0), options.value) } catch let error as PeerCacheError
                 where error.code == .incompatibleCache

@@ -14,7 +14,8 @@ struct ReadSources {
         }
     }
 
-    /// Adds to the measurements what percentage of the reads since `before` was served from each place.
+    /// Adds one measurement for each source of reads, such as the near cache. The measurement is the percentage of reads that the source
+    /// served after the snapshot `before` was taken.
     func add(since before: ReadSources, _ name: String, into measurements: inout Measurements) {
         let parts: [(String, UInt64)] = [
             ("near", near - before.near), ("ownStore", own - before.own), ("peer", peer - before.peer),

@@ -2,7 +2,7 @@ import ArgumentParser
 import NIOCore
 import PeerCache
 
-/// Compares `getMany` for keys that one remote peer owns with `MGET` in Redis.
+/// Compares PeerCache's `getMany` with Redis's `MGET`. All requested keys belong to one remote peer.
 struct ManyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "many",

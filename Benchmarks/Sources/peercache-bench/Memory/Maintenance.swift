@@ -28,9 +28,9 @@ final class StopFlag: Sendable {
 /// Records when the resident memory dropped to its target.
 final class ResidentMemoryMonitor: Sendable {
     struct MonitorResult: Sendable {
-        /// The number of seconds after which the memory stayed at or below the target, or nil if it never did.
+        /// How many seconds the memory took to drop to the target and stay there, or nil if that never happened.
         var reached: Double?
-        /// The resident bytes at the last sample within the first five seconds.
+        /// The resident bytes after five seconds, according to the last sample up to that time.
         var residentAfter5s = 0
     }
     private let state = Mutex(MonitorResult())

@@ -33,8 +33,8 @@ enum Headlines {
         try page.replacingCharacters(in: start.upperBound..<stop.lowerBound, with: text).write(to: url, atomically: true, encoding: .utf8)
     }
 
-    /// Describes the benchmark machine, once for each commit that was measured. There can be several commits, because rerunning some
-    /// benchmarks keeps the older results of the others. A description lists the versions of only those systems that appear in the table.
+    /// Returns one line for each measured commit, which describes the machine and the versions of the other systems in the table. The
+    /// results can come from several commits, because benchmarks can be rerun individually.
     private static func machines(_ all: [ComparisonResult]) -> String {
         var lines: [(commit: String, machine: Machine)] = []
         for result in all where rows.contains(where: { $0.metric.hasPrefix(result.heading.comparison + ".") }) {

@@ -32,8 +32,8 @@ final class RpcCluster {
         running = Task { [peer] in try await peer.run() }
     }
 
-    /// Starts `count` peer processes and waits until they are listening. It updates `settings` with the seed that another member needs to
-    /// join.
+    /// Starts `count` peer processes and waits until they are listening. If `settings` has no seed, the first process becomes its seed, so
+    /// that the caller can join the same cluster.
     static func children(_ count: Int, loops: Int, _ kind: RpcKind, _ settings: inout BenchPeer.Settings) throws -> [ChildProcess] {
         let environment = settings.secret.map { [BenchPeer.secretVariable: $0] } ?? [:]
         let arguments =

@@ -1,8 +1,9 @@
 import ArgumentParser
 import Foundation
 
-/// Drives an external load generator for comparison. The Go program in `Benchmarks/Peers/rpc` calls either a memcached server or two
-/// groupcache peers over HTTP. The C program in `Benchmarks/Peers/floor` only exchanges bytes between two processes, as a baseline.
+/// Drives one of two external load generators whose results are compared with PeerCache's:
+/// - The Go program in `Benchmarks/Peers/rpc` calls a memcached server, or calls two groupcache peers over HTTP.
+/// - The C program in `Benchmarks/Peers/floor` provides a baseline by only exchanging bytes between two processes.
 final class RpcProgram: Baseline {
     enum System: String { case memcached, groupcache, floor }
 

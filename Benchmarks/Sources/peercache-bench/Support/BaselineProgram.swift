@@ -1,8 +1,8 @@
 import ArgumentParser
 import Foundation
 
-/// Drives one of the programs that `Benchmarks/Peers/build` produces. Each fills another cache library with the same keys and runs the same
-/// operations on request.
+/// Drives a benchmark program for another cache library. `Benchmarks/Peers/build` builds these programs. Each program fills its cache with
+/// the same keys as PeerCache and runs the same operations on request.
 final class BaselineProgram {
     enum System: String, CaseIterable {
         case groupcache, fastcache
@@ -46,8 +46,8 @@ final class BaselineProgram {
             nanoseconds: answer.nanoseconds, used: answer.used, operations: answer.operations, misses: answer.misses)
     }
 
-    /// Prepends the Redis and Valkey versions that `Benchmarks/Peers/build` selected to `PATH`, so that this process and its children
-    /// prefer them to the installed versions.
+    /// Makes this process and its children use the Redis and Valkey versions from `Benchmarks/Peers/build` instead of the installed
+    /// versions, by prepending their directory to `PATH`.
     static func preferChosenServers() {
         setenv("PATH", "\(folder)/bin:\(ProcessInfo.processInfo.environment["PATH"] ?? "/usr/bin:/bin")", 1)
     }

@@ -42,7 +42,7 @@ struct BenchPeer {
         configuration.eventLoopGroup = group
         configuration.logger.logLevel = .error  // Standard output is reserved for the results.
         configuration.minimumPeers = settings.minimumPeers
-        // A strict cache with two copies cannot tolerate the loss of a peer.
+        // A strict cache on two peers loses its quorum if either peer is lost, so allow the cache to reset.
         if settings.minimumPeers != nil { configuration.strictResetAfter = .seconds(60) }
         configuration.admin = Scraping.admin
         peer = try CachePeer(configuration: configuration)

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// The options of the commands that compare how long an operation takes on each thread in PeerCache and in other systems.
+/// The options of the commands that compare PeerCache with other systems by the time that an operation takes on each thread.
 struct ComparisonOptions: ParsableArguments {
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5

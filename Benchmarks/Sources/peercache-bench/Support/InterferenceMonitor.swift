@@ -8,8 +8,8 @@ struct InterferenceMonitor {
     /// The CPU use of other processes, in cores, during each accepted measurement.
     private(set) var others: [Double] = []
 
-    /// Runs `body` until a run is undisturbed. If all attempts are disturbed, returns the result of the least disturbed one.
-    /// - Parameter process: A process that takes part in the measurement in addition to this one.
+    /// Repeats `body` until no other process disturbs it. If all attempts are disturbed, returns the result of the least disturbed attempt.
+    /// - Parameter process: Another process that is being measured. Its CPU use does not count as interference.
     mutating func measure<Result>(
         process: Int32? = nil, attempts: Int = 4, _ body: () async throws -> Result
     ) async rethrows -> Result {

@@ -12,7 +12,8 @@ struct LoadResult: Sendable, Decodable {
     /// The servers' CPU time per operation in microseconds, or nil if it was not measured.
     var answering: Double?
 
-    /// Returns a copy that includes the servers' CPU time per operation. `before` is their CPU time in nanoseconds at the start of the run.
+    /// Returns a copy of this result that includes the servers' CPU time per operation.
+    /// - Parameter before: The CPU time that the servers had used when the run started, in nanoseconds.
     func withServerCPUTime(by processes: [Int32], since before: UInt64) throws -> LoadResult {
         var result = self
         if !processes.isEmpty, operations > 0 {

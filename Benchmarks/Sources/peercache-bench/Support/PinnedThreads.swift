@@ -12,7 +12,7 @@ struct ThreadResult {
     /// The number of operations that did not find their key.
     var misses = 0
 
-    /// Returns the mean over all threads of the CPU time if `ofCPUTime` is true, or of the elapsed time otherwise.
+    /// Returns the time per operation, averaged over all threads. This is CPU time if `ofCPUTime` is true, and elapsed time otherwise.
     func mean(ofCPUTime: Bool) -> Double { (ofCPUTime ? used : nanoseconds).reduce(0, +) / Double(max(1, nanoseconds.count)) }
 }
 

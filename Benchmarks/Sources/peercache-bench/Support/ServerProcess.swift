@@ -14,7 +14,8 @@ final class ServerProcess: ListeningProcess {
     let processIdentifier: Int32
     private let shell: ChildProcess
 
-    /// Starts a Redis server without persistence. It still needs a directory, because a replica writes the data from its primary there.
+    /// Starts a Redis server without persistence. The server still needs a directory, because a Redis replica saves the data that it
+    /// receives from its primary to disk.
     static func redis(_ options: String = "", system: RedisRun.System = .redis) throws -> ServerProcess {
         try ServerProcess("\(system)-server --port PORT --bind 127.0.0.1 --dir FOLDER --save '' --appendonly no \(options)")
     }
