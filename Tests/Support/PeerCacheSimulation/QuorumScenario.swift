@@ -26,8 +26,8 @@ package struct QuorumScenario: Sendable {
         case onePhaseStamp
         /// A retried write gets a new stamp.
         case restampOnRefusal
-        /// A read must write the value that it found back to enough voters before it returns. These mutants skip that write-back, or start
-        /// it but return without waiting.
+        /// Before a read returns a value, it must write that value back to enough voters. `noWriteBack` skips the write-back.
+        /// `lateWriteBack` starts the write-back but returns without waiting for it.
         case noWriteBack, lateWriteBack
         /// A loaded value is stamped when the load ends instead of when it starts.
         case leaseAtEnd
@@ -40,7 +40,7 @@ package struct QuorumScenario: Sendable {
 
         /// Evicting an entry does not raise the eviction watermark.
         case dropWithoutFloor
-        /// A peer that merges a transfer batch keeps its own entry for a key, even though the sender had a newer entry and evicted it.
+        /// The receiver of a transfer batch keeps its own entry for a key, even though the sender has evicted a newer entry for that key.
         case blindFloorMerge
         /// If there is no room for a new value, the older value stays in the store.
         case keepOldOnRefusedStore
@@ -53,9 +53,10 @@ package struct QuorumScenario: Sendable {
         case syncFromOne
         /// A new voter starts voting as soon as enough of the slot's current voters have the same placement.
         case placementCheckOnly
-        /// A voter responds to a seal (a new voter's request to take over) but does not record that the new voter may now vote.
+        /// A former voter responds to a seal (a new voter's request to take over) but does not record that the new voter may now vote.
         case openListsKept
-        /// A new voter seals only a majority of the former voters. It can then miss a write that only the other former voters stored.
+        /// A new voter seals only a majority of the former voters, which is not always enough. It can then miss a write that is stored only
+        /// on the unsealed voters.
         case sealQuorumIsMajority
         /// Two placements with the same members are treated as identical.
         case idWithoutHistory

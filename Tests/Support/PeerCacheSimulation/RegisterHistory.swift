@@ -32,8 +32,8 @@ package struct RegisterHistory: Sendable {
         var value: Int?
     }
 
-    /// Whether the events can be put in an order that explains every hit, with each event taking effect between its start and its end. A
-    /// history of more than 63 events cannot be checked and always fails.
+    /// Whether some sequential order of the events explains every hit. In that order, each event must take effect between its start and end
+    /// times. A history of more than 63 events cannot be checked and always fails.
     package var isLinearizable: Bool {
         guard events.count < 64 else { return false }
         let completed = events.indices.reduce(UInt64(0)) { events[$1].end < .max ? $0 | 1 << UInt64($1) : $0 }

@@ -10,7 +10,7 @@ struct RoundTripEstimate {
     private var deviation: Int64 = 2_000_000  // Four times the mean deviation.
     private var deviationMax = least
     private var variance = least
-    /// The number of the segment whose acknowledgement ends the current round.
+    /// The estimate decays once per round trip. The current round trip ends when the segment with this number is acknowledged.
     private var roundEnd = 0
 
     /// The timeout before backoff, in nanoseconds.

@@ -2,7 +2,8 @@ internal import PeerCacheTestTools
 extension Scenario {
     private static let second: Int64 = 1_000_000_000
 
-    /// Returns a small cluster with up to a dozen random faults in about a minute and a half. The same seed gives the same scenario.
+    /// Returns a scenario in which a small cluster suffers up to a dozen random faults over about 90 seconds. The same seed gives the same
+    /// scenario.
     package static func random(seed: UInt64) -> Scenario {
         var random = SeededRandom(seed: seed &* 0xD134_2543_DE82_EF95 &+ 7)
         var scenario = Scenario(peers: [2, 3, 3, 4, 5, 5, 7, 9, 12, 16][random.below(10)])
@@ -31,8 +32,8 @@ extension Scenario {
         return smaller
     }
 
-    /// Minimizes a failing scenario by removing faults one at a time while it still fails. It makes at most three passes, with one run per
-    /// fault in each.
+    /// Minimizes a failing scenario. It tries to remove each fault in turn, and keeps the removal if the scenario still fails. It makes at
+    /// most three passes over the faults.
     package func shrunk(seed: UInt64) -> Scenario {
         var smallest = self
         for _ in 0..<3 {

@@ -73,12 +73,12 @@ package struct ScriptedQuorum {
         }
     }
 
-    /// Returns the peers in the order in which the placement prefers them for the test's slot. To find the slot's voters, skip the peers
-    /// that are not members and take the first of the rest.
+    /// Returns the peers in the order in which the placement prefers them for the test's slot. For any member list, the slot's voters are
+    /// the members that come first in this order.
     package static func order(of count: Int) throws -> [Int] {
         let quorum = try ScriptedQuorum(peers: count).quorum
         var order: [Int] = []
-        while order.count < count {  // A placement ranks only a limited number of peers.
+        while order.count < count {  // A placement ranks only a limited number of peers, so repeat with the peers that are still unranked.
             let placement = quorum.placements.placement(of: (0..<count).filter { !order.contains($0) }, digest: 1)
             let next = placement.peers(of: quorum.keys[0].id.slot, copies: count)
             if next.isEmpty { break }
@@ -155,8 +155,8 @@ package struct ScriptedQuorum {
     /// Makes the operation time out.
     package mutating func timeOut(_ id: Int) { quorum.giveUp(id) }
 
-    /// Runs both phases of a write: the query for the latest stamp, which only `queried` receive, and the value, which only `reached`
-    /// receive. Messages to other peers stay in flight.
+    /// Runs both phases of a write. First, the peers in `queried` are asked for their latest stamp. Then the peers in `reached` receive the
+    /// value. Messages to other peers stay in flight.
     @discardableResult package mutating func set(
         _ value: Int?, key: Int = 0, at caller: Int, asking queried: [Int], reaching reached: [Int]? = nil, ttlMilliseconds: Int? = nil
     ) -> Int {

@@ -3,8 +3,8 @@ internal import PeerCacheTestTools
 
 /// Fault injection.
 extension SimulatedCluster {
-    /// How long after a fault ends the checks still allow the affected process to be declared dead. The other peers may have started to
-    /// declare it dead during the fault.
+    /// A grace period after a fault ends, during which the affected process may still be declared dead without failing the checks. It is
+    /// needed because the other peers may have begun to declare the process dead during the fault.
     static let excusedAfter: Int64 = 30_000_000_000
 
     /// Injects a fault now, and reverts it later if it has a duration. Returns false if the fault had no target.
@@ -95,7 +95,7 @@ extension SimulatedCluster {
     /// Whether the cluster is so small that few peers monitor each member. One broken link can then get a live member declared dead.
     private var isSmall: Bool { scenario.peers < 5 }
 
-    /// Allows the seat's process to be declared dead without a violation, for `duration` plus ``excusedAfter``.
+    /// Tells the checks to accept it if the seat's process is declared dead within `duration` plus ``excusedAfter``.
     func disturb(_ seat: Int, for duration: Int64) {
         guard seat < disturbedUntil.count else { return }
         disturbedUntil[seat] = max(disturbedUntil[seat], time + duration + Self.excusedAfter)
@@ -202,7 +202,7 @@ extension SimulatedCluster {
         let chosen = seat.map { [$0] } ?? Array(discovery.indices)
         for seat in chosen where seat < discovery.count {
             let answer = network.hosts.indices.filter { network.hosts[$0].process >= 0 }.map(Self.address)
-            // No process is running, so make up addresses from an earlier deployment.
+            // If no process is running, make up addresses that could be left over from an earlier deployment.
             staleSeeds[seat] = answer.isEmpty ? (0..<3).map { Self.address(60_000 + $0) } : answer
             discovery[seat] = state
         }

@@ -12,8 +12,8 @@ package final class SimulatedCluster {
     let network: SimulatedNetwork
     /// All processes that have ever run, in start order. A process's number is its index here.
     private(set) var peers: [SimulatedPeer] = []
-    /// Maps each ID to the number of the first process that used it. `cloned` holds the IDs that a clone also used. To keep runs
-    /// deterministic, neither is iterated.
+    /// `numbers` maps each peer ID to the first process that used it. `cloned` holds the IDs that a clone has also used. Neither collection
+    /// is iterated, to keep runs deterministic.
     var numbers: [PeerID: Int] = [:]
     var cloned: Set<PeerID> = []
     var seats: [PeerAddress: Int] = [:]  // Never iterated, to keep runs deterministic.

@@ -12,7 +12,7 @@ package struct SimulatedEverywhere {
     package enum Mutant: Sendable {
         /// An instance sends its value to any requester, even one that is not a known member.
         case answersNonMembers
-        /// An instance confirms a value to a requester that has a different member list.
+        /// An instance confirms that it has a value even if the requester's member list differs from its own.
         case confirmsToAll
     }
 
@@ -35,7 +35,7 @@ package struct SimulatedEverywhere {
         var isAlive = true, isCut = false
         /// Whether the instance runs an older library version that does not support `Everywhere` values.
         var isOld = false
-        /// Whether the instance was partitioned and the member tables have not converged since.
+        /// Whether the instance is still recovering from a partition. The flag is cleared when all member tables have converged.
         var wasPartitioned = false
         var clock = HybridLogicalClock()
         var clockError: Int64
@@ -46,8 +46,8 @@ package struct SimulatedEverywhere {
     private struct Call {
         var from: Int, to: Int
         var stamp: Stamp, digest: UInt64
-        /// If the sender made this call in order to answer a call that it had received, the ID of the received call. The sender answers the
-        /// received call when this call completes.
+        /// The ID of an incoming call that is waiting for this call, if any. An instance that turns out to be behind calls the requester
+        /// back to fetch the newer value, and answers the incoming call afterwards.
         var answers: UInt64?
         var isRetry = false
     }
@@ -75,7 +75,7 @@ package struct SimulatedEverywhere {
     private var version = 0
     /// The start time of each load.
     private var loadStartTimes = [Stamp.zero: 0 as Int64]  // Never iterated, to keep runs deterministic.
-    /// The peer and the number of the most recently finished load.
+    /// Identifies the most recently finished load by its peer and its load number.
     private var lastLoad = (peer: -1, number: 0 as UInt64)
     private var isQuiet = false
     /// Suppresses other faults while the simulator waits for the instances to converge after a kill.
@@ -84,7 +84,7 @@ package struct SimulatedEverywhere {
     /// The first failed check, or nil if there is none.
     package private(set) var problem: String?
     package private(set) var loads = 0, confirmed = 0, kills = 0, cuts = 0
-    /// How often an instance was killed when its reloaded value had reached some of the other instances, but not all.
+    /// How often an instance was killed while its reloaded value had reached only some of the other instances.
     package private(set) var partialReloads = 0
 
     package init(seed: UInt64, mutant: Mutant? = nil) {
@@ -176,8 +176,8 @@ package struct SimulatedEverywhere {
         queue.push(.gossip(index), at: now + random.duration(40...120) * Self.millisecond)
     }
 
-    /// Merges a received member table. A peer that was cut off reports all other members as dead, so, as in the library, the receiver
-    /// ignores such a report for any member that it can still reach.
+    /// Merges a received member table. As in the library, the receiver ignores a report that a member is dead if it can still reach that
+    /// member. Such reports come from peers that were cut off, which consider all other members dead.
     private mutating func merge(_ table: [PeerID: Int], _ to: Int) {
         let accepted = table.filter { id, state in state % 2 == 0 || id == peers[to].id || !(index(of: id).map { reaches(to, $0) } ?? false)
         }
@@ -257,7 +257,7 @@ package struct SimulatedEverywhere {
         step(index)
     }
 
-    /// Checks that after a completed reload no instance has an older value, unless it was partitioned.
+    /// Checks that no instance still has an older value after a reload has completed. Instances that were partitioned are exempt.
     private mutating func checkReloads() {
         for reload in reloads {
             let machine = peers[reload.peer].machine, isEverywhere = machine.isEverywhere(reload.number)
@@ -366,8 +366,8 @@ package struct SimulatedEverywhere {
     }
 
     private mutating func recordVisible(_ index: Int, _ stamp: Stamp, _ version: Int, previous before: Stamp) {
-        // Clock skew can give an earlier load the higher stamp, so an older version may replace a newer one. That is only acceptable if the
-        // two loads started within the maximum skew of each other.
+        // An older version may replace a newer version, because clock skew can give the higher stamp to the load that started first. This
+        // is acceptable only if the time between the two loads is within the maximum skew.
         if version < peers[index].version, loadStartTimes[before]! - loadStartTimes[stamp]! > 400 * Self.millisecond {
             fail("an instance reverted to an older value")
         }

@@ -64,7 +64,8 @@ final class SimulatedNetwork {
         case timer(Timer)
     }
 
-    /// The bytes that IP and TCP headers (with timestamps) add to each packet, and that TLS and the length prefix add to each payload.
+    /// `headerBytes` is the size of each packet's IP and TCP headers, including timestamps. `recordBytes` is the overhead that TLS and the
+    /// length prefix add to each payload.
     static let headerBytes = 52, recordBytes = 26
     /// The size of the IP and UDP headers. It is added to each message because the figures of other gossip libraries include it too.
     static let messageOverhead = 28

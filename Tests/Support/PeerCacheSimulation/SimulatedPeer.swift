@@ -21,7 +21,8 @@ final class SimulatedPeer {
     var hasLeft = false
     var isPaused = false
     var pauseGeneration = 0
-    /// The maximum time that a slow process takes per input. `busyUntil` is when it finishes the last queued input.
+    /// `maxInputDelay` is the maximum time that a slow process takes per input. `busyUntil` is when the process will have handled all
+    /// queued inputs.
     var maxInputDelay: Int64 = 0
     var busyUntil: Int64 = 0
     var pendingInputs: [PendingInput] = []

@@ -7,14 +7,14 @@ extension SimulatedQuorum {
         let nonVoting = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.nonVotingCount }
         if nonVoting == 0 || problem != nil { return }
         statistics.nonVotingRuns += 1
-        // Slots must become available again unless too many voters crashed. The limit depends on the number of voters, so compute it for
-        // every member table of the run.
+        // Slots must become available again unless too many voters crashed. How many crashes are tolerable depends on the number of voters,
+        // so compute that limit for every member table of the run.
         let toleratedCrashes = tables.map { table in
             let n = min(scenario.quorumSizes.copies, table.members.count)
             return n - scenario.quorumSizes.sealQuorum(of: n)
         }
-        // A new voter needs to hear about the slot's earlier voters, and only a peer that has voted can tell it. If some peer has never
-        // voted, a slot may therefore stay unavailable without any bug.
+        // A new voter must learn who voted on the slot before, and only peers that have voted can provide that information. So if some peer
+        // has never voted, an unavailable slot does not indicate a bug.
         let allHaveVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }
         if crashed <= toleratedCrashes.min() ?? 0, allHaveVoted, scenario.mutant == nil {
             problem = "\(nonVoting) slots are still not voting"

@@ -2,14 +2,15 @@ import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// Injects bugs into the voters. They run the library's unmodified `VoterMachine`, so the simulator tampers with its inputs, outputs and
-/// state.
+/// Injects bugs into the voters. The voters run the library's unmodified `VoterMachine`, so the simulator creates each bug by tampering
+/// with the machine's inputs, outputs or state.
 extension SimulatedQuorum {
     /// The quorum sizes that the voter machines are configured with.
     var voterQuorumSizes: QuorumSizes {
         var sizes = scenario.quorumSizes
         guard scenario.mutant == .sealQuorumIsMajority else { return sizes }
-        // Only raise the read and write quorums, because lowering them would inject a different bug.
+        // The seal quorum is derived from the read and write quorums, and becomes a simple majority if both are at least a majority. Never
+        // lower either quorum, because that would inject a different bug.
         let majority = sizes.copies / 2 + 1
         (sizes.readFrom, sizes.ackedBy) = (max(sizes.readFrom, majority), max(sizes.ackedBy, majority))
         return sizes
@@ -24,7 +25,8 @@ extension SimulatedQuorum {
         }
     }
 
-    /// Whether enough of the slot's current voters have this peer's placement. If so, this peer also merges their entries.
+    /// Returns whether enough of the slot's current voters use the same placement as the peer at `index`. If they do, that peer also merges
+    /// their entries into its store.
     private mutating func isPlacementAgreed(_ index: Int, _ slot: Slot) -> Bool {
         let placement = peers[index].machine.placement
         let others = placement.peers(of: slot, copies: scenario.quorumSizes.copies).compactMap { id in
@@ -40,7 +42,8 @@ extension SimulatedQuorum {
         return true
     }
 
-    /// Whether a peer merges a transfer batch from `other`. A mutant may skip the merge but still report it to the `VoterMachine`.
+    /// Returns whether a peer merges a transfer batch from `other`. A mutant may skip the merge but still tell the `VoterMachine` that the
+    /// batch was merged.
     mutating func mergesBatch(_ index: Int, from other: Int) -> Bool {
         switch scenario.mutant {
         case .votesAtOnce: return false
@@ -59,7 +62,7 @@ extension SimulatedQuorum {
         return machine.answer(seal)
     }
 
-    /// Makes a machine record a vote that it never cast under its current placement. Called before the placement changes.
+    /// Makes a peer's `VoterMachine` falsely record that it has voted under its current placement. Called before the placement changes.
     mutating func recordFalseVote(_ index: Int) {
         guard scenario.mutant == .nonVotersSpeak, let slot = keys.first?.id.slot else { return }
         let machine = peers[index].machine

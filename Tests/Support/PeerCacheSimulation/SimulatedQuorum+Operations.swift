@@ -29,7 +29,7 @@ extension SimulatedQuorum {
         var attempt = 0
         var placement: UInt64 = 0
         var voters: [Int] = []
-        /// The stamp of the write. It is generated once and reused by retries.
+        /// The stamp of the write. Retries reuse the stamp of the first attempt.
         var stamp: Stamp?
         var content = Content()
         var values: [Int: Int] = [:]  // Keyed by voter.
@@ -37,7 +37,8 @@ extension SimulatedQuorum {
         var ended: Int64?
         var hit: Int?
         var isDiscarded = false
-        /// For a read, the latest version that was acknowledged when it started. For a write, the version that it writes.
+        /// For a read, this is the newest version that had been acknowledged when the read started. For a write, it is the version to
+        /// write.
         var minimumVersion = 0
     }
 
@@ -241,8 +242,8 @@ extension SimulatedQuorum {
         schedule(.timeOut(id, attempt: operations[id].attempt, isLast: false), at: now + 8_000_000)
     }
 
-    /// Performs one step of announcing a lease to the voters. Each request carries the caller's clock, which advances the voter's clock.
-    /// Any stamp that the voter creates afterwards is therefore higher than the lease.
+    /// Performs one step of announcing a lease to the voters. The announcement ensures that the voters' future stamps are higher than the
+    /// lease, because each request advances the voter's clock to the caller's.
     private mutating func performLeaseStep(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
         case .query(let voters): query(id, voters)
@@ -335,7 +336,7 @@ extension SimulatedQuorum {
 
     // MARK: Responses
 
-    /// Whether a response belongs to the operation's current attempt and the caller's placement has not changed since.
+    /// Whether a response is still valid. It must belong to the operation's current attempt, and the caller's placement must be unchanged.
     private func isCurrent(_ attempt: Attempt) -> Bool {
         let operation = operations[attempt.operation]
         guard operation.ended == nil, !operation.isDiscarded, peers[operation.caller].isAlive else { return false }

@@ -88,7 +88,7 @@ extension SimulatedQuorum {
 
     // MARK: Reads and writes
 
-    /// Whether this peer has the request's placement and votes on the key's slot.
+    /// Whether this peer votes on the key's slot and uses the same placement as the request.
     private mutating func participates(_ index: Int, _ attempt: Attempt) -> Bool {
         guard peers[index].machine.placement.digest == attempt.placement else {
             statistics.wrongPlacement += 1

@@ -4,8 +4,8 @@ internal import PeerCacheStore
 
 /// The invariants that are checked after a crash and at the end of a run.
 extension SimulatedReplicas {
-    /// Checks that every replica in a settled cluster has all acknowledged writes. Anti-entropy would repair a missing write later, but the
-    /// write would be lost if the other replicas left first.
+    /// Checks that every replica in a settled cluster has all acknowledged writes. Relying on anti-entropy to repair a missing write is not
+    /// enough, because the replicas that have the write could leave before the repair.
     mutating func checkReplicas() {
         guard scenario.requiresDurability, let table, problem == nil else { return }
         statistics.checks += 1
@@ -21,14 +21,14 @@ extension SimulatedReplicas {
         }
     }
 
-    /// The time in nanoseconds after which a replicated write has either arrived or been reported as missed.
+    /// The time in nanoseconds within which a write either reaches a replica or is reported as undelivered.
     private static let replicationDelayMax: Int64 = 10_000_000
 
-    /// Updates the checks' expectations after a crash. If only the crashed peer had a key's latest write, the checks now expect the newest
-    /// write that a live peer has.
+    /// Updates the checks' expectations after a crash. If the crashed peer had the only copy of a key's latest write, the checks stop
+    /// expecting that write. They expect the newest surviving write instead.
     ///
-    /// One crash must not lose a write that was fully replicated, so this method reports such a loss as a failure. The loss is allowed if
-    /// slots were moving at the time, because the old replicas may have dropped their data before the new replicas received it.
+    /// A single crash must not lose a fully replicated write, so this method reports such a loss as a failure. The exception is a crash
+    /// while slots are moving, because the old replicas may have dropped their data before the new replicas received it.
     mutating func discardLostWrites(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in durableStamps.indices where durableStamps[key] > .zero {
@@ -84,15 +84,17 @@ extension SimulatedReplicas {
             if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals {
                 problem = "key \(key): replicas \(replicaIndices) differ: \(stamps)"
             }
-            // With `ackedBy: 1`, an owner that is cut off loses its last writes. The values that those writes replaced must not come back,
-            // so each caller keeps a journal of its writes and removes the older values.
+            // Check that no overwritten value has come back. With `ackedBy: 1`, an owner that is cut off loses its latest writes, which
+            // could expose the overwritten values. To prevent this, each caller keeps a journal of its writes and removes those values.
             for (replica, stamp) in zip(replicaIndices, stamps) where scenario.sessions == 0 {
-                // The journal replaces a lost write with a tombstone whose stamp is just below the write's, so accept that stamp too.
+                // If a write is lost, the caller's journal stores a tombstone instead. The tombstone's stamp is just below the stamp of the
+                // lost write, so accept that stamp too.
                 guard let stamp,
                     stamp < (scenario.splits || scenario.pauses ? acknowledgedStamps[key].predecessor : acknowledgedStamps[key])
                 else { continue }
-                // A replica that missed a write normally gets it from a repair, or when a partition heals. If the value expires or is
-                // removed by tag before then, the replica keeps its older tombstone. That is harmless, because all replicas return a miss.
+                // A replica may keep an outdated tombstone. A repair or a healed partition normally delivers the write that the replica
+                // missed, but not if the value has already expired or been removed by tag. This is harmless, because all replicas return a
+                // miss.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
                 if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
                 problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(acknowledgedStamps[key]) was acknowledged"

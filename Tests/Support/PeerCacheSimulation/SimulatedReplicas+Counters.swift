@@ -43,8 +43,8 @@ extension SimulatedReplicas {
 
     private mutating func chooseUse(of number: Int, by caller: Int) -> SessionUse? {
         let count = counts[number]
-        // Only the main cluster creates keys. If an isolated peer (one that has not found the cluster yet) created a key, the cluster would
-        // have no entry to override it, and the value would survive when the peer joins.
+        // An isolated peer (one that has not found the cluster yet) must not create a key. Its value would survive when it joins, because
+        // the cluster would have no entry that overrides the value.
         if count.acknowledgedCount == 0 { return isIsolated(caller) ? nil : .increment }
         if number < scenario.counters { return .increment }
         // An isolated peer's clock may be behind the cluster's. Wait a second after the login, so that the logout gets the higher stamp.

@@ -3,10 +3,11 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Simulates what protects a write when its owner crashes: acknowledgements from several replicas, and the journal in which each caller
-/// keeps its writes until they are replicated.
+/// Simulates the two mechanisms that protect a write if its owner crashes. First, several replicas can acknowledge the write. Second, each
+/// caller keeps its writes in a journal until they are replicated.
 ///
-/// It drives the library's `CallerJournal` and `ReplicationProgress` in the same way as `ReplicationTracker` and `WriteJournal` do.
+/// The simulator drives the library's `CallerJournal` and `ReplicationProgress` in the same way as `ReplicationTracker` and `WriteJournal`
+/// do.
 extension SimulatedReplicas {
     /// A period during which a peer processes no events.
     struct Stall {
@@ -44,7 +45,7 @@ extension SimulatedReplicas {
 
     // MARK: Acknowledgements
 
-    /// - Parameter stamp: Identifies the attempt, because a write that got no response is retried at another owner.
+    /// - Parameter stamp: Distinguishes the attempts of a write. A caller that gets no response retries the write at another owner.
     mutating func handleReplicated(
         _ id: OperationID, _ key: Int, _ stamp: Stamp, _ response: WriteConfirmations.Response, by replica: Int, to owner: Int
     ) {
@@ -71,9 +72,9 @@ extension SimulatedReplicas {
 
     /// Runs a peer's replication checks, every 100 ms.
     ///
-    /// As an owner, the peer checks that its replicas have received its writes. As a caller, it asks the owners which of its writes they
-    /// have replicated. If an owner has departed before replicating a write, the peer sends its journal entry for that write to the new
-    /// owner.
+    /// The peer has two roles. In the owner role, it checks that the replicas have received its writes. In the caller role, it asks the
+    /// owners which writes in its journal are replicated. If an owner departed before it replicated a write, the peer sends the journal
+    /// entry to the key's new owner.
     mutating func trackReplication(_ index: Int) {
         guard peers[index].isAlive else { return }
         queue.push(.trackReplication(index), at: now + 100_000_000)

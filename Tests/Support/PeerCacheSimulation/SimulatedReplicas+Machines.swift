@@ -2,7 +2,7 @@ import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// Carries the messages of each peer's ``ReplicaMachine``, which ``SlotExchange`` writes and reads.
+/// Delivers the messages between the peers' ``ReplicaMachine`` instances. ``SlotExchange`` encodes and decodes the messages.
 extension SimulatedReplicas {
     func wall(_ index: Int) -> UInt64 { 1_700_000_000_000 + UInt64(now / 1_000_000) + peers[index].offset }
 

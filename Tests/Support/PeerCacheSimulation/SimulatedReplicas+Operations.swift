@@ -3,8 +3,8 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Simulates the callers and owners of primary-backup caches. The library's ``OwnerWrite`` makes the owner's decisions, and its
-/// ``CallerOperation`` makes the caller's.
+/// Simulates the callers and owners of primary-backup caches. The decisions are made by the library's code: ``OwnerWrite`` for owners and
+/// ``CallerOperation`` for callers.
 extension SimulatedReplicas {
     static func key(_ bytes: UnsafeRawBufferPointer) -> Int { Int(String(decoding: bytes, as: UTF8.self)) ?? -1 }
     static func row(_ bytes: UnsafeRawBufferPointer) -> Int { key(UnsafeRawBufferPointer(rebasing: bytes.prefix { $0 != 0 })) }
@@ -240,8 +240,8 @@ extension SimulatedReplicas {
     func isServing(_ index: Int, _ key: Int) -> Bool { access(index, key).isServing }
 
     mutating func admitRequest(_ index: Int, _ key: Int, from caller: Int? = nil) -> Bool {
-        // An isolated peer serves only its own calls. In the library, it could not receive another member's call and still be isolated,
-        // because accepting that member's connection ends the isolation.
+        // An isolated peer serves only its own calls. In the library, an isolated peer never receives another member's call, because the
+        // isolation ends when the peer accepts that member's connection.
         if isIsolated(index), caller != index { return false }
         let admission = access(index, key).admit(isOwner: isOwner(index, key))
         if admission == .takingOver { step(index, .demand(SlotSet([slot(key)]))) }

@@ -32,10 +32,10 @@ extension SimulatedReplicas {
         publish(placed: others, present: others)
     }
 
-    /// Tells the checks that the owner's latest write may be lost if no replica has received it, which can happen with `ackedBy: 1`.
+    /// Tells the checks to accept the loss of the owner's latest write if no replica has received it. This can happen with `ackedBy: 1`.
     ///
-    /// The previous value must still not come back. The checks expect the caller's journal to replace that value with a tombstone, stamped
-    /// just below the lost write.
+    /// Even if the write is lost, the value that it overwrote must not come back. The checks expect the caller's journal to replace the
+    /// overwritten value with a tombstone whose stamp is just below that of the lost write.
     mutating func allowLossIfUnreplicated(_ owner: Int, has key: Int) {
         guard scenario.ackedBy == 1, now - acknowledgedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
         else { return }
@@ -60,11 +60,11 @@ extension SimulatedReplicas {
         }
         let members = table.placed + [pause.peer]
         publish(placed: members, present: members, digest: peers[pause.peer].placement.digest)
-        // The resumed peer learns that it was declared dead some time before it is given slots again.
+        // The resumed peer first learns that it was declared dead. It gets its slots back some time later.
         queue.push(.returned(pause.peer), at: now)
     }
 
-    /// Reports a failure if an owner misses on a key whose acknowledged write it should have.
+    /// Called when a read misses at the owner. Reports a failure if the owner should have had an acknowledged write for the key.
     mutating func checkMiss(_ index: Int, _ key: Int) {
         if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == acknowledgedVersions[key],
             durableStamps[key] > .zero

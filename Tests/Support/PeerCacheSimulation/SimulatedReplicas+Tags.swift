@@ -3,8 +3,9 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Simulates removal by tag. The simulator changes every key with the tag in the data source, and then removes the tag from all members in
-/// two rounds. ``RemovalRounds`` decides when the removal is complete. A read that starts after that must not return an old version.
+/// Simulates removal by tag. The simulator first changes the data source for every key that has the tag. It then sends the removal to all
+/// members in two rounds, and ``RemovalRounds`` decides when the removal is complete. A read that starts after completion must not return
+/// an old version.
 extension SimulatedReplicas {
     /// A tag removal in progress.
     struct TagRemovalCall {

@@ -42,7 +42,7 @@ package struct SimulatedReplicas {
         package var prefillsKeys = false
         /// The number of additional keys that are used as counters.
         package var counters = 0
-        /// The number of distinct tags that keys share. One of them is removed occasionally.
+        /// The number of distinct tags, which are shared among the keys. The simulator occasionally removes all entries with a random tag.
         package var tags = 0
         /// Whether values have a TTL and a stale window.
         package var expires = false
@@ -137,15 +137,16 @@ package struct SimulatedReplicas {
 
         /// Whether the checks require acknowledged writes to survive. A write may still be lost if only a crashed peer had it.
         ///
-        /// Some scenarios without surges are exempt because they lose more messages. If a replica learns that it missed a message while the
-        /// owner is still taking over the slot, the replica drops its entries.
+        /// Message loss during a takeover can also lose writes. A replica drops its entries if it learns of a missed message while the
+        /// owner is still taking over the slot. Some scenarios without surges lose more messages than the others, so they are exempt.
         var requiresDurability: Bool {
             sessions == 0 && !splits && silentLosses == 0 && tags == 0 && !expires
                 && (surges || pauses || !allowsStaleReads && (waitsUntilSettled || losses == 0))
         }
         /// Whether the consistency guarantees allow a read to return a value older than the last acknowledged write.
         var allowsStaleReads: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
-        /// Whether callers may time out, because a takeover can wait for an unresponsive member until after a caller's deadline.
+        /// Whether the checks accept a caller's timeout. A takeover that waits for an unresponsive member can outlast the caller's
+        /// deadline.
         var mayTimeOut: Bool { splits || pauses || slowResponses > 0 || ackedBy > 1 || sessions > 0 }
     }
 
@@ -243,7 +244,7 @@ package struct SimulatedReplicas {
         case renew(sentAt: Int64), renewed(sentAt: Int64)
         case apply(key: Int, Stamp, row: Int?)
         case get(OperationID, key: Int), write(OperationID, key: Int, row: Int?, seen: Stamp?)
-        /// During a takeover, the new owner forwards a read to the slot's previous owner with `fetch`, and gets `fetched` in response.
+        /// During a takeover, the new owner sends `fetch` to forward a read to the slot's previous owner, which responds with `fetched`.
         case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
         case getResponse(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), conflict(OperationID)
         /// `isIsolated` is true if the owner was a new peer that had not found the cluster yet.
@@ -255,7 +256,7 @@ package struct SimulatedReplicas {
         case replicate(OperationID, key: Int, Stamp, row: Int?), replicated(OperationID, key: Int, Stamp, WriteConfirmations.Response)
         case requestProgress(isRound: Bool), progress(through: UInt64, isRound: Bool)
         case removeOlder(CallerJournal.Entry, tries: Int), removedOlder(CallerJournal.Entry, tries: Int, isDone: Bool)
-        /// An empty response that only carries the sender's clock, as every message does.
+        /// An empty response. Its only purpose is to deliver the sender's clock, which every message carries.
         case clock(OperationID)
     }
 
@@ -280,7 +281,8 @@ package struct SimulatedReplicas {
         var caller: Int
         var isRead: Bool
         var row: Int?
-        /// For a read, the latest version that was acknowledged when it started. For a write, the version that it writes.
+        /// For a read, this is the newest version that had been acknowledged when the read started. For a write, it is the version to
+        /// write.
         var minimumVersion: Int
         /// The kind of operation on a counter or session, or nil if the key has a data source.
         var use: SessionUse?
@@ -333,7 +335,8 @@ package struct SimulatedReplicas {
     var stall: Stall?
     /// The writes that are waiting for acknowledgements from replicas.
     var unconfirmed: [OperationID: PendingWrite] = [:]  // Never iterated, to keep runs deterministic.
-    /// For each key, the stamp that all running replicas had at the moment when a paused peer resumed.
+    /// For each key, the stamp of the durable write if all running replicas had that write when a paused peer resumed, or else zero. The
+    /// checks use it to detect writes that are lost when the peer rejoins.
     var stampsAtResume: [Stamp]
     /// The time of each key's last acknowledged write.
     var acknowledgedAt: [Int64]

@@ -22,7 +22,7 @@ enum HandshakeAnswer {
 final class SimulatedStream {
     enum Stage { case none, dialling, connected, established, closed }
     struct Endpoint {
-        /// The host of this end. `process` is the process that owns the socket.
+        /// The host that this end is on. `process` is the process that owns the socket.
         var host: Int
         var process = -1
         var connection: ConnectionID = 0

@@ -2,7 +2,7 @@
 /// meaningless.
 package enum StreamMeasurements {
     /// Sends one probe per second over one connection. Each probe pings at 0, 100 and 200 ms, regardless of responses.
-    /// - Returns: How many probes per 100,000 were answered within 300 ms, and how many were not answered within 1 s.
+    /// - Returns: Two counts per 100,000 probes. `fast` probes were answered within 300 ms, and `slow` probes were not answered within 1 s.
     package static func probes(_ count: Int, lossPercent: UInt32, seed: UInt64) -> (fast: Int, slow: Int) {
         let network = SimulatedNetwork(seed: seed)
         network.quality = LinkQuality(lossPercent: lossPercent)

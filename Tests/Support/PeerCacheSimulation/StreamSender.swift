@@ -28,7 +28,7 @@ struct StreamSender {
     private var sentCount = 0  // The length of the prefix of `segments` that has been sent.
     private var estimate = RoundTripEstimate()
     private var window = 10, threshold = Int.max
-    /// The segments acknowledged since the window last grew during congestion avoidance.
+    /// During congestion avoidance, counts the acknowledged segments. When the count reaches the window size, the window grows by one.
     private var credit = 0
     private var backoff = 0
     private var transmissions = 0
@@ -36,7 +36,7 @@ struct StreamSender {
     /// Recovery from a loss or timeout lasts until all segments below this number are acknowledged.
     private var recoversUntil: Int?
     private var hasTimedOut = false
-    /// The time since which outstanding data has received no acknowledgement.
+    /// When the sender began waiting for the next acknowledgement, or nil if no data is outstanding.
     private(set) var stuckSince: Int64?
 
     var isIdle: Bool { segments.isEmpty }
@@ -105,8 +105,8 @@ struct StreamSender {
         return nil
     }
 
-    /// Grows the congestion window if it limits sending. Per round trip, the window doubles during slow start and otherwise grows by one
-    /// segment.
+    /// Grows the congestion window if the window is what limits sending. During slow start, the window doubles every round trip.
+    /// Afterwards, it grows by one segment per round trip.
     private mutating func grow(by advanced: Int, wasInFlight: Int) {
         if window < threshold {
             if window < 2 * wasInFlight { window = min(256, window + advanced) }

@@ -11,7 +11,7 @@ final class InMemoryEventLoop: SimulatedEventLoop {
         /// The work that became ready during a pause.
         var deferred: [TestRuntime.Work] = []
         var isShutDown = false
-        /// The actions to run at shutdown, keyed by the open channel that each action closes or the pending timer that it cancels.
+        /// The actions to run at shutdown. Each action closes an open channel or cancels a pending timer, and is keyed by that object.
         var cleanUps: [ObjectIdentifier: TestRuntime.Work] = [:]
     }
 

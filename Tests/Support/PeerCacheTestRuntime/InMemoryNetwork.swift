@@ -7,8 +7,8 @@ import PeerCacheTransport
 final class InMemoryNetwork: Sendable {
     private struct State {
         var listeners: [Int: InMemoryChannel] = [:]
-        /// Simulated ports start below the system's ephemeral range. Tests reserve real ephemeral ports as addresses that refuse
-        /// connections, so a simulated listener must not get one of those ports.
+        /// Simulated ports start below the system's ephemeral range to avoid collisions. Tests reserve real ephemeral ports when they need
+        /// an address that refuses connections, so no simulated listener may use such a port.
         var lastEphemeralPort = 10_000
     }
 

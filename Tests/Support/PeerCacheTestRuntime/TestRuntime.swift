@@ -28,7 +28,7 @@ package final class TestRuntime: Sendable {
         var timers = Heap<Timer>()
         var timerWork: [Timer: Work] = [:]
         var timerCount = 0
-        /// The wake-ups of the tasks in `waitForProgress()`.
+        /// The closures that wake the tasks that are suspended in `waitForProgress()`.
         var progressWaiters: [Work] = []
         var eventLoops: [InMemoryEventLoop] = []
         var hasThread = false
@@ -114,7 +114,7 @@ package final class TestRuntime: Sendable {
 
     func cancel(_ timer: Timer) { _ = state.withLock { $0.timerWork.removeValue(forKey: timer) } }
 
-    /// Changes the state and starts the runtime's thread unless it is running. The thread exits whenever it has nothing to do.
+    /// Changes the state, and starts the runtime's thread if it is not running. The thread exits whenever it has nothing to do.
     private func update<Result>(_ change: (inout State) -> Result) -> Result {
         let (result, hadThread) = state.withLock { state in
             defer { state.hasThread = true }

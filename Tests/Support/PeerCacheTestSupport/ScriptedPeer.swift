@@ -37,10 +37,10 @@ final class ScriptedPeer: Sendable {
         self.transport = PeerTransport(transport, clock: ClusterClock(), directory: directory, requestHandler: handler)
     }
 
-    /// Joins the cluster of `peer` while `body` runs. The scripted peer owns keys if `weight` is not zero.
+    /// Starts a scripted peer that joins the cluster of `peer` and stays a member while `body` runs. It owns keys if `weight` is not zero.
     ///
-    /// If `peer` dials back, there are two connections and the peers' IDs decide which one stays open. The scripted peer's ID sorts before
-    /// all others, so its own connection always stays open.
+    /// The connection that the scripted peer dials always stays open, even if `peer` dials a second connection. The peers' IDs decide which
+    /// of two connections is kept, and the scripted peer's ID sorts before all others.
     static func join(
         _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
         answer: @escaping Responder = { _, _ in false },

@@ -55,7 +55,7 @@ extension Trait where Self == ExecutionTrait {
     public static var realTime: Self { Self(mode: .realTime) }
 }
 
-/// Admits either one exclusive test, or one other test per core.
+/// Limits how many tests run at the same time. An exclusive test runs alone, and all other tests are limited to one per core.
 private actor TestScheduler {
     private let coreCount = ProcessInfo.processInfo.activeProcessorCount
     private var usedCores = 0

@@ -61,7 +61,7 @@ package struct RandomMessages {
         request.stamp = stamp(using: &random)
         request.flags = UInt32(random.next() % 8) | (random.next() % 2 == 0 ? RequestFlags.near.rawValue : 0)
         if random.next() % 8 == 0 { request.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1) }
-        // Set either the lease or the placement, because earlier versions read the lease from the placement field.
+        // Never set both the lease and the placement, because earlier library versions read the lease from the placement field.
         if request.kind == .fill { request.lease = max(1, number(using: &random)) } else { request.placement = number(using: &random) }
         request.scheme = UInt32(truncatingIfNeeded: number(using: &random))
         request.tags = tags(using: &random)

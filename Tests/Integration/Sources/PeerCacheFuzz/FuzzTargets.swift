@@ -73,8 +73,8 @@ enum FuzzTarget: UInt8, CaseIterable {
         require((member.status == .dead) == (member.cause != nil), "cause")
     }
 
-    /// Checks that each message survives encoding and decoding. A message is skipped if our encoding of it is too large, because the input
-    /// may have used a more compact encoding.
+    /// Checks that each message survives encoding and decoding. The fuzzer's input may encode a message more compactly than our encoder
+    /// does, so a re-encoded message can exceed the size limits. Such messages are skipped.
     private static func roundTrip(_ messages: [OwnedMessage]) {
         for message in messages {
             let payload = SampleFrame.payload(of: [message])

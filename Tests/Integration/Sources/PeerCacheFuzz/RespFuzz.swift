@@ -34,7 +34,8 @@ enum RespFuzz {
                     found.append([])
                 }
             } catch { return found + [Array(error.reason.utf8)] }
-            // The bound allows for one command with its headers, one read for each oversized argument, and the next header.
+            // Check that the buffer stays bounded. It may hold one command with its headers, the header that follows, and the bytes of one
+            // read per oversized argument.
             require(!parser.isWithinCommand || input.readableBytes <= 512 + 5 * count, "holds \(input.readableBytes) bytes")
         }
         return found

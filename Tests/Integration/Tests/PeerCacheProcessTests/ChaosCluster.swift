@@ -39,7 +39,7 @@ final class ChaosCluster: Sendable {
     }
 
     private func makeMember(_ seat: Int) async throws -> MemberProcess {
-        // The member reports its advertised address rather than its listening address, so pick a free port for it here.
+        // The proxy needs the member's listening port, but the member reports only its advertised address. So choose the port here.
         let probe = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton).bind(host: "127.0.0.1", port: 0).get()
         let port = probe.localAddress?.port ?? 0
         try await probe.close()
@@ -85,7 +85,8 @@ final class ChaosCluster: Sendable {
 
     // MARK: Faults
 
-    /// Kills and stops members and disrupts connections until `end`. After a kill, no other member is killed until all members vote again.
+    /// Injects faults until `end`, by killing members, pausing members and disrupting connections. After each kill, it waits for all
+    /// members to vote again before it kills another member.
     func injectFaults(until end: ContinuousClock.Instant, seed: UInt64) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await self.repeatedly(until: end, pause: 500...2_000, seed: seed &+ 1) { try await self.killOne(&$0) } }

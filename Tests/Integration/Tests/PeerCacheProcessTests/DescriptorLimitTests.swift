@@ -14,7 +14,7 @@ import Testing
     /// Writes a wrapper script next to `peercache-node`. The script prints its process ID and then runs the program with the file limit.
     private func makeWrapper() throws -> URL {
         let wrapper = Programs.folder.appending(path: "limited-node-\(UUID())")
-        // NIO opens several descriptors per event loop, so the number of loops must not depend on the machine.
+        // Always use two event loops. NIO opens several descriptors per loop, so the total would otherwise depend on the machine.
         let script = """
             #!/bin/sh
             echo $$ >&2

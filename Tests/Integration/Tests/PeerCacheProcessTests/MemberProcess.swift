@@ -130,7 +130,7 @@ final class MemberProcess: @unchecked Sendable {
         return present
     }
 
-    /// Returns when this member first reported the event `kind` for `peer` at or after `time`, or nil if it has not.
+    /// Returns when this member first reported the event `kind` about `peer`, or nil if it has not. Events before `time` are ignored.
     func time(of kind: String, _ peer: String, after time: Double = 0) -> Double? {
         all.first { $0.kind == kind && $0.peer == peer && $0.time >= time }?.time
     }

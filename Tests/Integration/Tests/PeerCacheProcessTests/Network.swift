@@ -20,7 +20,7 @@ final class Network {
     let count: Int
     private let family: Family
     private static let createdCount = Atomic<Int>(0)
-    /// A unique part for names. It is short because interface names are limited to 15 characters.
+    /// Makes the names of this network's resources unique. It is short because interface names are limited to 15 characters.
     private let uniqueSuffix = "\(getpid() % 100_000)x\(createdCount.add(1, ordering: .relaxed).newValue)"
     private var bridge: String { "pcb\(uniqueSuffix)" }
     private var table: String { "pct\(uniqueSuffix)" }

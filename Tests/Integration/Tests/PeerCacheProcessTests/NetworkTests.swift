@@ -1,8 +1,8 @@
 import Foundation
 import Testing
 
-/// Tests five peers on separate simulated hosts. This allows faults in which a host stops responding, which cannot happen on loopback
-/// because the kernel always responds there. The tests can run in parallel.
+/// Tests five peers on separate simulated hosts, so that a whole host can stop responding. That fault is impossible on loopback, where the
+/// kernel always responds. The tests can run in parallel.
 @Suite(.timeLimit(.minutes(5)), .enabled(if: Network.unavailabilityReason == nil, "\(Network.unavailabilityReason ?? "")"))
 struct NetworkTests {
     /// - Parameter hasCaches: Whether the members also create caches and execute commands.
@@ -57,7 +57,7 @@ struct NetworkTests {
         }
     }
 
-    /// The test cuts the link between two live peers, so each misses the writes that it should replicate from the other. No peer may keep
+    /// The test cuts the link between two live peers, so neither receives the writes that the other replicates to it. No peer may keep
     /// serving the overwritten values.
     @Test func cutLinkLeavesNoStaleValues() async throws {
         try await withHosts(hasCaches: true) { network, members in

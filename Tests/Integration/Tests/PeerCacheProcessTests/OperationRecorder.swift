@@ -19,8 +19,8 @@ final class OperationRecorder: Sendable {
     /// The recorded history of each key.
     var all: [String: RegisterHistory] { histories.withLock(\.self) }
 
-    /// The keys whose value was lost: a `get` missed after a `set` had completed, and the key was not removed. Before using this property,
-    /// call ``clearMisses()`` and then read the keys that you want to check.
+    /// The keys whose value was lost. A value is lost if a `get` missed after a `set` had completed, even though the key was never removed.
+    /// Before using this property, call ``clearMisses()`` and then read the keys that you want to check.
     var lost: [String] {
         let misses = misses.withLock { $0 }
         return all.filter { key, history in

@@ -19,7 +19,7 @@ enum Programs {
 }
 
 extension Trait where Self == ConditionTrait {
-    /// Skips a suite if the released executables have not been built. In CI the suite always runs, so that it fails without them.
+    /// Skips a suite if the released executables have not been built. CI never skips the suite, so missing executables fail the CI run.
     static var requiresReleasedPrograms: Self {
         .enabled(
             if: ProcessInfo.processInfo.environment["PEERCACHE_CI"] != nil

@@ -6,7 +6,8 @@ import Testing
 /// How long faults are injected.
 private let seconds = min(3_600, max(1, ProcessInfo.processInfo.environment["PEERCACHE_CHAOS"].flatMap { Int($0) } ?? 12))
 
-/// Kills and stops five processes behind faulty proxies, and checks the recorded operations with the simulator's linearizability checker.
+/// Runs five processes behind faulty proxies, and kills and pauses them. The simulator's linearizability checker then checks the recorded
+/// operations.
 ///
 /// `PEERCACHE_CHAOS=120 PEERCACHE_SEED=17 Tests/Integration/run --filter RecordedHistoryTests` injects faults for 120 seconds. The seed
 /// determines the faults and the calls, but not their timing, so the same seed may produce a different history.
@@ -30,7 +31,8 @@ struct RecordedHistoryTests {
             #expect(cluster.crashed == [])
             try await cluster.awaitVotes()
             recorder.clearMisses()
-            // Check that no stale value reappears. Also check that new writes are readable, or a cache that always misses would pass.
+            // Check that no stale value reappears. A cache that always misses would pass that check, so also check that new writes are
+            // readable.
             for (number, key) in recorder.all.keys.sorted().enumerated() { await readEverywhere(key, number, cluster, recorder) }
             for number in 0..<10 {
                 let key = "strict-last-\(number)"

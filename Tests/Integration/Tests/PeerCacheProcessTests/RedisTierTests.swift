@@ -129,8 +129,8 @@ import Testing
         }
     }
 
-    /// Redis uses `allkeys-lru`, as the manual recommends, so it evicts the cache's watermark key unless that key is read. The test causes
-    /// no cache misses, so this checks that the peer reads the watermark key by itself to keep it from being evicted.
+    /// Checks that a peer reads the cache's watermark key on its own, to keep Redis from evicting that key. The server uses the recommended
+    /// `allkeys-lru` policy, which evicts keys that are not read. The test causes no cache misses, because a miss would also read the key.
     @Test func fullServerKeepsRecentValues() async throws {
         let server = try await RedisServerProcess("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
         let text = String(repeating: "x", count: 1000), count = 20_000, watermarkKey = "peercache:1:tier:all"
@@ -190,8 +190,8 @@ import Testing
         }
     }
 
-    /// Redis rejects writes with `NOREPLICAS`. The store must not treat this error like a full server, or the peers would continue as if
-    /// their writes had reached the tier.
+    /// The test makes Redis reject writes with `NOREPLICAS`, and the store must throw that error. If the store handled the error in the
+    /// same way as a full server, the peers would assume that their writes had reached the tier.
     @Test func serverThatRejectsWritesReportsReason() async throws {
         let server = try await RedisServerProcess()
         let store = RedisTierStore(

@@ -43,8 +43,8 @@ import Testing
             let start = ContinuousClock.now
             for _ in 0..<3 { #expect(await read(at: members[1]) == ["v"]) }
             print("stopped owner: three further reads of \(keys.count) keys took \(ContinuousClock.now - start)")
-            // This shows that the later reads did not wait for the stopped owner. If each had waited 2.5 s, more than 5 s would have
-            // passed, and the owner would have been declared dead by now.
+            // The stopped owner must still be a member, which proves that the last three reads did not wait for it. If each read had waited
+            // 2.5 s, the owner would have been unresponsive for more than 5 s and would have been declared dead.
             #expect(members[1].others.count == 2, "the stopped owner is still a member")
         }
     }

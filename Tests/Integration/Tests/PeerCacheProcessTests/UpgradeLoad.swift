@@ -89,7 +89,7 @@ final class UpgradeLoad: Sendable {
         for key in Self.idleSessions { _ = await read(key, .session, at: member) }
     }
 
-    /// Reads every key that has not been removed at every member, and records a failure for each one that is lost.
+    /// Reads every key at every member, and records a failure for each miss. Removed keys are skipped.
     func readEverywhere() async {
         let (members, keys) = state.withLock { ($0.members, $0.histories.filter { !$0.value.isRemoved }.keys.sorted()) }
         for key in keys {
