@@ -111,7 +111,7 @@ import PeerCacheTestTraits
         #expect(calls.withLock { $0 } == 2)
         outbox.enqueue(key(1), hash: 1, stamp(2))
         waits = [outbox.wait(for: key(1), waiter)]
-        // If a pending clear of the cache includes the key, callers that wait for the key must wait for the clear.
+        // The cache is cleared, and the clear covers the key's change. Callers that are waiting for the key must now wait for the clear.
         outbox.clear(CacheIndex(0), upTo: stamp(3))
         waits.append(outbox.wait(for: key(1), waiter))
         #expect(waits == [true, true])

@@ -67,8 +67,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// One peer has not registered the cache, so it lacks the cache's writes. The owner must not mark that peer as out of sync, or the peer
-    /// would keep fetching its slots again for all caches.
+    /// One peer has not registered the cache, so it lacks the cache's writes. The owner must not mark that peer as out of sync. Otherwise,
+    /// that peer would repeatedly fetch its slots again, including the entries of all other caches.
     @Test func peerWithoutTheCacheIsNotMarkedOutOfSync() async throws {
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
@@ -187,7 +187,8 @@ import PeerCacheTestTraits
         try await eventually("the store and the cluster are deallocated") { store == nil && cluster == nil }
     }
 
-    /// A deploy changes the value's encoding. A value from an owner on the old version cannot be decoded, which is a miss and not an error.
+    /// A deploy changes the value's encoding, so the caller cannot decode a value from an owner on the old version. The caller must treat
+    /// this as a miss instead of an error.
     @Test func undecodableValuesAreLoadedByTheCaller() async throws {
         struct Unreadable: Error {}
         let old = ValueCodec<String>(name: "v", encode: { ByteBuffer(string: "1" + $0) }, decode: { String(buffer: $0) })

@@ -63,7 +63,7 @@ import PeerCacheTestTraits
             try await eventually("all peers are voting") { peers.allSatisfy { $0.readiness.isReady } }
             for key in 0..<300 { try await caches[key % 4].set(key, "v") }
             for key in 0..<100 { try await caches[key % 4].remove(key) }
-            // For key 299, one of the three voters misses a removal. For key 300, one misses a value.
+            // Each key has three voters. One voter misses the removal of key 299, and one voter misses the write of key 300.
             let untyped = caches[0].untyped, stamp = untyped.cluster.makeStamp(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
                 let voters = untyped.cluster.table.routing.replicas(untyped.hash(key.keyBytes), copies: 3)

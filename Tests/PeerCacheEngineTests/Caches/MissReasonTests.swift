@@ -48,7 +48,8 @@ import PeerCacheTestTraits
         try await expect(.evicted, of: cache, keys: 1000..<1200)
     }
 
-    /// A miss that triggers a load is counted under its reason too, although the key has a value again when the load ends.
+    /// A read misses and loads the key, so the key has a value again when the read returns. The miss must still be counted under its
+    /// original reason.
     @Test func loadDoesNotHideTheMissReason() async throws {
         let cache = try CachePeer.alone(clock: clock).cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(10))) {
             "\($0)"

@@ -18,7 +18,7 @@ import PeerCacheTestTraits
         do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
     }
 
-    /// The test keeps the unreachable owner in the cluster. If another peer took over, it would know that the values are lost and would
+    /// The test keeps the unreachable owner in the cluster. Otherwise, a new owner would take over, know that the values are lost, and
     /// report a miss.
     @Test func unreachableOwnerIsNotAMissWithThrowsIfUnreachable() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
@@ -71,7 +71,8 @@ import PeerCacheTestTraits
         #expect(await outcome { try await sessions.getIfPresent(1) } == "peerUnreachable")
     }
 
-    /// Another peer announces the cache first, as can happen to a session store that is created while its peer is running.
+    /// A peer learns of a cache from another peer's announcement before it registers that cache itself. This can happen if an application
+    /// creates its session store after starting the peer.
     @Test func throwsIfUnreachableAppliesToCacheAnnouncedByAnotherPeer() async throws {
         try await withTestCluster(2) { cluster in
             let options = CacheOptions(throwsIfUnreachable: true)
@@ -81,7 +82,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// On a busy machine, the time spent answering expired requests could delay newer requests until those expire too.
+    /// A peer ignores takeover requests whose deadline has passed. On a busy machine, answering them could delay newer requests until those
+    /// expire too.
     @Test func expiredTakeoverRequestsAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()

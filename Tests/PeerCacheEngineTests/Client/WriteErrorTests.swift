@@ -9,8 +9,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests that a failed write throws `.indeterminate` if the owner may have applied it, and a different code if it certainly was not
-/// applied.
+/// Tests the error codes of failed writes. If the owner may have applied the write, the code is `.indeterminate`. If the write was
+/// certainly not applied, the code is a different one.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct WriteErrorTests {
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))

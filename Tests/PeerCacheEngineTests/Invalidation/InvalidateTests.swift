@@ -80,8 +80,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// In a versioned cache, a removal without a source version leaves no tombstone. The replica raises its eviction watermark instead, and
-    /// this must still count as an acknowledgement.
+    /// In a versioned cache, a removal without a source version leaves no tombstone. The replica raises its eviction watermark instead. The
+    /// replica's response must still count as an acknowledgement of the removal.
     @Test func invalidateIsAcknowledgedInVersionedCache() async throws {
         try await withTestCluster(3) { cluster in
             let codec = ValueCodec<[UInt8]>.json.versioned { _ in 1 }

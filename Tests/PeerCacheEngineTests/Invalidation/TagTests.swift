@@ -76,7 +76,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer that joins after a removal must not restore values that another peer still has in memory.
+    /// Values whose tag was removed can still be in the peers' memory. A peer that joins after the removal must not serve those values.
     @Test func joiningPeerLearnsEarlierTagRemovals() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }

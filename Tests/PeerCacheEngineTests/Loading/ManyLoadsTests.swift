@@ -37,7 +37,8 @@ import PeerCacheTestTraits
         return (caches, gauges)
     }
 
-    /// Each process has a limited pool of database connections, and a load fails if it waits for one longer than `loadTimeout`.
+    /// An owner limits its concurrent loads because its pool of database connections is limited. A load that waited longer than
+    /// `loadTimeout` for a connection would fail.
     @Test func eachOwnerLimitsConcurrentLoads() async throws {
         try await withCluster(of: 3) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
@@ -48,7 +49,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A call may have more keys than `loadsMax`, for example 60,000 keys with the default of 8,192.
+    /// One `getMany` may ask for more keys than `loadsMax`, the limit on concurrent loads. For example, it may ask for 60,000 keys while
+    /// `loadsMax` has its default of 8,192.
     @Test func getManyStaysWithinLoadsMax() async throws {
         try await withCluster(of: 2, configure: { $0.limits.loadsMax = 5 }) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }

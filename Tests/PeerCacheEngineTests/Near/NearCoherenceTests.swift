@@ -75,7 +75,8 @@ private final class Number: Sendable {
         }
     }
 
-    /// The write happens after the owner has read the value without the store's lock, and before it has finished its response.
+    /// The owner reads a value without taking the store's lock. A write then replaces the value before the owner has finished its response.
+    /// The reader must receive an invalidation.
     @Test(arguments: [3, 5000]) func valueReplacedDuringReadIsInvalidated(bytes: Int) async throws {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers), untyped = caches[0].untyped
@@ -96,7 +97,8 @@ private final class Number: Sendable {
         }
     }
 
-    /// Near-cache entries on other peers outlive an eviction at the owner, so a reloaded value must invalidate them.
+    /// When the owner evicts a value, other peers keep their near-cache entries for it. If the owner then loads the key again, it must
+    /// invalidate those entries.
     @Test func loadInvalidatesOlderNearEntries() async throws {
         let row = Lock("old")
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(2) }) { peers in

@@ -22,7 +22,7 @@ import PeerCacheTestTraits
         return try await send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: deadline)
     }
 
-    /// Sends a request that tells the owner the given timeout. The test may wait for the response for a different time.
+    /// Sends a request that carries `timeoutMilliseconds` as its timeout. The test itself always waits up to 20 s for the response.
     private func send(_ message: Message, from cluster: Cluster, to owner: CachePeer, timeoutMilliseconds: UInt32) async throws
         -> ResponseStatus
     {
@@ -57,7 +57,8 @@ import PeerCacheTestTraits
                 #expect(status == .tooLate)
                 #expect(try await cache.get(key) == "old")
             }
-            // The write is rejected even with a long timeout, because a caller gives up on an unresponsive owner before that timeout ends.
+            // A long timeout does not make the late write acceptable. A caller gives up on an unresponsive owner without waiting for the
+            // full timeout.
             let status = try await write(try value("new"), of: key, at: owner, by: cache, startOffset: -5_000, deadline: 60_000)
             #expect(status == .tooLate)
         }
@@ -71,8 +72,8 @@ import PeerCacheTestTraits
                 content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
                 let message = untyped.message(.write(start: begun, fence: fence, usesNear: false), key: key.keyBytes, content: content)
-                // The fence is a stamp that a retry carries so that the owner rejects earlier attempts. Send no deadline, so that only the
-                // fence can cause a rejection.
+                // A retry carries a stamp, called the fence, that makes the owner reject the earlier attempts. Send no deadline, so that
+                // only the fence can cause a rejection.
                 return try await self.send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: 0)
             }
             let later = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0)

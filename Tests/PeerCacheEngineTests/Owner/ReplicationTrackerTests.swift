@@ -43,8 +43,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A replica's response to a poll does not prove that it has every earlier write, because a write may have been dropped on the way. The
-    /// owner must therefore keep its own batch writes in the journal too.
+    /// A write may be dropped on its way to a replica, so the replica's response to a poll does not prove that it has every earlier write.
+    /// The journal must therefore also track a batch write whose caller is the owner itself.
     @Test func localBatchIsTrackedByTheJournal() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))

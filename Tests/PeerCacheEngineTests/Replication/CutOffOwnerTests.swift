@@ -141,8 +141,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A caller without a lease may be in a minority together with the owner. The owner would then acknowledge a replayed write that the
-    /// majority never sees.
+    /// A caller replays a write from its journal while it has no ownership lease. The caller and the owner may both be in the minority of a
+    /// partition. The owner would then acknowledge a replay that the majority never sees, so the replay must stay pending.
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]

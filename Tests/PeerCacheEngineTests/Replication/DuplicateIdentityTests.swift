@@ -18,9 +18,8 @@ import PeerCacheTestTraits
         let events: AsyncStream<PeerEvent>
     }
 
-    /// Runs `body` while two peers with the same ID join the cluster of a third peer.
-    /// - Parameter dialsFirst: Whether the second peer is given the first peer's address. Otherwise, it learns that address from the third
-    ///   peer.
+    /// Runs `body` while two peers with the same ID, `first` and `second`, join the cluster of a third peer.
+    /// - Parameter dialsFirst: If `true`, `second` is given the address of `first`. Otherwise, `second` learns it from the third peer.
     private func withDuplicates(dialsFirst: Bool, _ body: (Duplicates) async throws -> Void) async throws {
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)
@@ -94,7 +93,7 @@ import PeerCacheTestTraits
             copy.cluster.counters.add(.clockSkew)
             try await expectError(.duplicateIdentity) { try await copy.run() }
             #expect(peers[0].id == me.description)
-            // The event is reported to the metrics backend once, not once per ID.
+            // The clock skew counted above is reported to the metrics backend only once, although the peer has tried several IDs.
             #expect(try metrics.expectCounter("peercache_clock_skews_total", [("cluster", "test")]).totalValue == 1)
         }
     }

@@ -48,7 +48,8 @@ import PeerCacheTestTraits
         #expect(loads.value == 0)
     }
 
-    /// An invalid cache has no index in the store, so dropping its entries must not drop those of the first valid cache.
+    /// A cache with invalid options has no index in the store. Dropping that cache's entries must not affect the first valid cache that was
+    /// registered.
     @Test func invalidCacheDoesNotDropEntriesOfOtherCaches() async throws {
         let keys = 400
         func entries(_ peers: [CachePeer]) -> [Int] { peers.map { $0.snapshot().caches["strict"]?.entries ?? 0 } }
@@ -80,9 +81,10 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer releases a slot for a cache with few replicas, but keeps the same slot for a cache with many replicas. Later, the peer gets
-    /// the slot back for the first cache. The eviction watermarks that the second cache has left in the slot must not reject the returning
-    /// entries.
+    /// Cache "c" has one replica and cache "many" has three. When a fourth peer joins, an older peer hands off a slot's entries of "c" but
+    /// keeps the slot's entries of "many". The test then raises the eviction watermarks, as evictions from "many" would.
+    ///
+    /// When the fourth peer leaves, the entries of "c" return to the older peer. The raised watermarks must not reject those entries.
     @Test func watermarksOfOtherCachesDoNotRejectReturningEntries() async throws {
         let loads = Loads(), keys = 400
         try await withCluster(of: 3) { peers in
@@ -164,8 +166,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each of the two peers may have owned all slots before they met. The second peer reports that it has no entries, so the first peer's
-    /// entries stay valid.
+    /// Before two peers meet, each of them may have owned all slots. The joining peer reports that it has no entries, so the established
+    /// peer's entries stay valid.
     @Test(arguments: [1, 2]) func joinOfSecondPeerCausesNoLoads(copies: Int) async throws {
         let loads = Loads()
         // Slow down the transfer, so that most reads happen before the key has moved to the second peer.
@@ -191,8 +193,8 @@ import PeerCacheTestTraits
         peer.cache("silent", key: Int.self, value: String.self, options: .init(copies: copies, nearFor: .zero))
     }
 
-    /// A peer that has released a slot does not know which keys were removed from it, so it must answer "unknown" instead of "absent". This
-    /// also applies if it still holds the slot for a strict cache.
+    /// A peer that has released a slot does not know which of the slot's keys were removed, so it must answer "unknown" instead of
+    /// "absent". The same applies if the peer still stores the slot's entries of another, strict cache.
     @Test(arguments: [false, true]) func peerWithoutSlotReportsItsKeysAsUnknown(isVoting: Bool) async throws {
         let loads = Loads()
         try await withCluster(of: 2, configure: { $0.minimumPeers = 2 }) { peers in
@@ -207,7 +209,8 @@ import PeerCacheTestTraits
             for key in 0..<50 {
                 let bytes = key.keyBytes, untyped = caches[0].untyped, hash = untyped.hash(bytes)
                 let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
-                // Releasing the slot may take a moment. Until the cache was registered, the peers kept every slot for two replicas.
+                // Releasing the slot may take a moment. Before this cache was registered with `copies: 1`, the peers kept two replicas of
+                // every slot.
                 try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
                     switch await untyped.fetch(untyped.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
                     case .unknown: !isOwnedByOther

@@ -142,7 +142,8 @@ import PeerCacheTestTraits
             try await eventually("the new peer owns some of the counters") { !movedKeys().isEmpty }
             let keys = movedKeys()
 
-            // Both peers consider themselves the owner now. Only the stalled peer's event loop is paused, so its calls still run.
+            // Both the paused owner and the new peer now believe that they own the keys. Only the owner's event loop is paused, so calls
+            // made on the owner still run.
             var outcomes = await Self.increment(keys, at: other)
             async let stale = Self.increment(keys, at: owner)
             try await ClusterClock.sleep(for: .milliseconds(100))

@@ -92,7 +92,7 @@ import PeerCacheTestTraits
             for key in counters { try await increment(key, at: other) }
             for key in loggedOut { try await Self.sessions(other).remove(key) }
 
-            // Only the event loop is paused, so these calls run against the stale copy.
+            // Only the former owner's event loop is paused, so these calls still run on that peer, whose values are stale.
             async let update = expectError(.peerUnreachable) { try await increment(keys[0], at: owner) }
             async let touch = expectError(.peerUnreachable) { _ = try await Self.sessions(owner).touch(keys[9], ttl: .seconds(60)) }
             _ = try await (update, touch)
@@ -171,7 +171,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An invalidation in a versioned cache stores no tombstone.
+    /// In a versioned cache, an invalidation stores no tombstone. An invalidation on a lone peer must still take effect in the cluster that
+    /// the peer joins later.
     @Test func invalidationInVersionedCacheCarriesOverWhenGroupsMerge() async throws {
         final class Addresses: PeerDiscovery {
             let known = Lock<[String]>([])
@@ -192,7 +193,7 @@ import PeerCacheTestTraits
                 addresses.known.withLock { $0 = peers.compactMap(\.address) }
                 try await waitUntilSettled(peers + [newcomer])
                 try await eventually("the invalidated values are gone") { try await caches[0].getMany(Array(0..<40)).isEmpty }
-                // A key that shares its eviction watermark with an invalidated key is removed too.
+                // The other keys survive, except for the few that share an eviction watermark with an invalidated key.
                 #expect(try await caches[0].getMany(Array(40..<80)).count > 35)
             }
         }

@@ -28,7 +28,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Event loops apply and replicate writes, so they also record the writes that a replica has missed.
+    /// When a replica misses a write, the owner records this on the event loop that replicated the write. Recording must therefore not
+    /// block.
     @Test func recordingMissedWriteDoesNotBlockOnStateMachines() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let madeProgress = await whileStateMachinesAreLocked(peer) { done in

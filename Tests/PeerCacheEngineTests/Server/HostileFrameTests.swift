@@ -126,7 +126,8 @@ struct Attack: Sendable {
             endsConnection: endsConnection, lastID: lastID)
     }
 
-    /// Checks that a valid `get` works, both in process and over a new connection. A fake member from the frames may own the key.
+    /// Checks that a valid `get` works, both in process and over a new connection. The hostile frames can add fake members, so the peer may
+    /// answer that it is not the key's owner.
     func expectService() async throws {
         try await cache.expect(7, "row 7")
         let outcome = try await get()
@@ -139,9 +140,9 @@ struct Attack: Sendable {
         try await eventually("the fake members are gone", seconds: 360) {
             peer.snapshot().members.count { !["dead", "left"].contains($0.status) } == 1
         }
-        // The fake members cost the peer its majority, so it serves again only after `isolationTimeout`. Do not send a `get` before then.
-        // The connection for the `get` would join as another unresponsive member, and the peer would wait for that member before taking
-        // over.
+        // The peer has lost its majority because the fake members died, so it serves again only after `isolationTimeout`. Do not send a
+        // `get` before then. The `get` would connect as another unresponsive member, and the peer would wait for that member before taking
+        // over the slots.
         try await eventually("the peer is ready", seconds: 120) { peer.readiness.isReady }
         try await eventually("a get is answered") { try await get() == .answered(.ok) }
         try await eventually("no load is running") { peer.snapshot().caches.values.allSatisfy { $0.loadsRunning == 0 } }
