@@ -55,7 +55,8 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == nil, "a failed discovery does not change the status")
     }
 
-    /// The first peer of a cluster starts before its DNS name exists. Other peers may exist too, because new names take time to propagate.
+    /// The first peer of a cluster starts before the cluster's DNS name exists. A new name takes time to propagate, so an unknown name does
+    /// not prove that there are no other peers. The peer therefore waits before it assumes that it is alone.
     @Test func peerIsAloneAfterNamesStayUnknown() throws {
         let bench = try GossipBench()
         _ = bench.handle(.nameUnknown)

@@ -61,7 +61,7 @@ import PeerCacheTestTraits
 
     @Test func newConnectionReplacesUnresponsiveOne() throws {
         let bench = try GossipBench()
-        // The peer with the lower ID dialled this connection, so it would win against a duplicate if it were responsive.
+        // Member 3 dialled this connection and has the lower ID. If the connection were responsive, it would be preferred to a duplicate.
         let stuck = bench.accept(GossipBench.record(3))
         let effects = bench.advance(by: .milliseconds(1_400))
         let dial = try #require(effects.dialIDs.last)
@@ -107,7 +107,8 @@ import PeerCacheTestTraits
             "a message from another peer is ignored")
     }
 
-    /// The batch requested on the closed connection will never arrive, so the next summary triggers a new fetch immediately.
+    /// The machine requests a member's record, and the connection closes before the response arrives. The next summary must trigger a new
+    /// request immediately.
     @Test func fetchIsRetriedAfterConnectionCloses() throws {
         let bench = try GossipBench()
         let entry = TableSummary.Entry(id: GossipBench.id(9), incarnation: 1, status: .alive)
@@ -204,7 +205,7 @@ import PeerCacheTestTraits
         #expect(bench.advance(by: .seconds(8)).dialled.count >= 4)
     }
 
-    /// Queued members that have connected in the meantime are skipped.
+    /// Members wait in a queue to be dialled. If a member connects to the machine while it is in the queue, the machine does not dial it.
     @Test(arguments: 0..<6) func dialQueueSkipsMembersThatHaveConnected(unconnected: Int) throws {
         var configuration = GossipConfiguration()
         configuration.dialsMax = 4

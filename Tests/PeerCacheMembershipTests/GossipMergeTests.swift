@@ -326,7 +326,8 @@ import PeerCacheTestTraits
         #expect(!events.contains(.isolated))
     }
 
-    /// Members that are killed, replaced, and then stopped gracefully do not indicate a partition.
+    /// Two members are killed and replaced, and their replacements then leave gracefully. The machine must not mistake this for a
+    /// partition.
     @Test func replacementsThatLeaveDoNotCauseIsolation() throws {
         let bench = try GossipBench()
         let connections = [3, 7, 8].map { bench.accept(GossipBench.record($0)) }

@@ -110,7 +110,8 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == nil && bench.status(3) == .alive)
     }
 
-    /// The observer knows of a member that died at time 15. It must purge that member only if the peer's purge cutoff is later.
+    /// The observer knows of a member that died at time 15. The observer must purge that member only if the peer that it polls reports a
+    /// purge cutoff later than 15.
     @Test(arguments: [UInt64(10), 20]) func observerAdoptsPeersPurgeCutoff(cutoff: UInt64) throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)

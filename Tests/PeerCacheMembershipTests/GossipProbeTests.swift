@@ -67,7 +67,7 @@ import PeerCacheTestTraits
             let effects = bench.advance(by: .milliseconds(10), answering: [3])
             events += effects.events
             for id in effects.dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
-            // The ninth challenge is the first of the final challenges.
+            // Ignore the eight periodic challenges. Answer the ninth challenge, which is the first one after the suspicion has timed out.
             for challenge in effects.pings(7) where challenge.claims.contains(where: { $0.status == .suspect }) {
                 answered += 1
                 if answered < 9 { continue }

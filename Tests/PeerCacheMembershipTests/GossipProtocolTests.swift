@@ -96,7 +96,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.connection(dial.id, .foreign(.cluster))).events.isEmpty)
     }
 
-    /// Discovery returns a host name while members advertise IP addresses, so the machine must remember which member responded there.
+    /// Discovery returns a host name, but members advertise IP addresses. To avoid dialling the host name again, the machine must remember
+    /// which member responded at that name.
     @Test func hostNameOfKnownMemberIsNotRedialled() throws {
         let bench = try GossipBench()
         _ = bench.handle(.discovered([PeerAddress(host: "seed", port: 7600)], failed: false))
@@ -248,7 +249,8 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == .alive && bench.status(8) == .alive)
     }
 
-    /// This happens behind a proxy or in a shared network namespace. Neither member may be declared dead, because it would clear its store.
+    /// Two members can have the same address behind a proxy or in a shared network namespace. Neither may be declared dead, because a
+    /// member that is declared dead clears its store.
     @Test func twoLiveMembersAtOneAddressBothStay() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
@@ -273,7 +275,8 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == .alive && bench.status(8) == .alive)
     }
 
-    /// The old member is alive but responded too late. It must not be declared dead repeatedly.
+    /// A new member appears at an old member's address. The old member is alive, but answers its challenge too late and is declared dead.
+    /// After the old member has returned, it must not be declared dead again.
     @Test func returnOfReplacedMemberEmitsAddressConflict() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
@@ -305,8 +308,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(report, from: peer.id, on: connection)).events.isEmpty, "one warning per 10 minutes")
     }
 
-    /// If two processes have the same ID, the one that started later generates a new ID. If their start times are equal, as with clones of
-    /// one snapshot, the dialer does.
+    /// If two processes have the same ID, the one that started later generates a new ID. Clones of one snapshot have equal start times. In
+    /// that case, the process that dialled generates the new ID.
     @Test(arguments: [
         (hlc: UInt64(1), isInbound: true, loses: true), (9, true, false), (5, true, false), (5, false, true), (9, false, false),
     ])
@@ -381,7 +384,7 @@ import PeerCacheTestTraits
         let back = GossipBench.record(7, incarnation: 2)
         let effects = bench.handle(.connection(1 << 62, .established(back)))
         #expect(effects.events == [.returned(back)] && sendsUpdate(effects))
-        // The report is repeated until the member's next incarnation confirms it.
+        // The machine repeats the death report until the member confirms it by raising its incarnation again.
         _ = bench.handle(.connection(1 << 62, .resetByPeer))
         let again = try #require(bench.nextDial()).id
         #expect(sendsUpdate(bench.handle(.connection(again, .established(back)))))
@@ -392,7 +395,7 @@ import PeerCacheTestTraits
         #expect(!sendsUpdate(bench.handle(.connection(last, .established(GossipBench.record(7, incarnation: 3))))))
     }
 
-    /// The member's return is first learned through another peer's gossip.
+    /// The machine first learns of the member's return from another peer's gossip.
     @Test func returnSeenInGossipSendsDeathReportOnOpenConnection() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))

@@ -62,7 +62,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// During a deploy that makes the cache strict, a peer still on the old version reports a write that a dead owner had acknowledged.
+    /// A deploy changes a cache from primary-backup to strict. A peer on the old version replays a write that an owner acknowledged before
+    /// dying. The strict cache must remove the key's older value.
     @Test func writeAcknowledgedInPrimaryBackupModeRemovesOlderValues() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
             let key = caches[0].untyped.key(1.keyBytes)
@@ -157,8 +158,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A voter receives the writes that it missed even if no read occurs. The repair must not restore entries at or below its eviction
-    /// watermark.
+    /// Repair sends a voter the writes that it missed, even if no read occurs. Repair must not restore entries whose stamps are at or below
+    /// the voter's eviction watermark.
     @Test func aVoterThatMissedWritesIsRepaired() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
             let untypedCaches = caches.map(\.untyped), lagging = untypedCaches[2]

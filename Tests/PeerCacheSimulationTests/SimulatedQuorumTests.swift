@@ -20,10 +20,10 @@ import PeerCacheTestTraits
         #expect(statistics.writes > 0 && statistics.hits > 0 && statistics.votes > 0)
     }
 
-    /// Each seed could leave a slot unavailable after all peers have returned:
-    /// - 35,299: Some peers bootstrap the slot, a short-lived placement has the same voters, and a partition follows. Afterwards, all peers
-    ///   know that there is no older list.
-    /// - 40,433,689: All new voters vote, so a former voter discards the slot, but a partitioned peer does not learn of that.
+    /// Each seed produces a situation in which a slot could stay unavailable after all peers have returned:
+    /// - 35,299: Some peers bootstrap the slot. A short-lived placement then has the same voters, and a partition follows. Afterwards, all
+    ///   peers know that there is no older voter list.
+    /// - 40,433,689: A former voter discards the slot because all new voters are voting. A partitioned peer does not learn of this.
     /// - 70,040,995: Four peers each vote alone under different placements, and all report that no write can have completed.
     @Test(arguments: [35_299, 40_433_689, 70_040_995] as [UInt64]) func allSlotsAreAvailableOnceAllPeersReturn(_ seed: UInt64) throws {
         var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: .split), placements: Self.placements.get())

@@ -18,7 +18,8 @@ import PeerCacheTestTraits
         #expect(simulation.statistics.increments > 200)
     }
 
-    /// With seed 2, a minority must not regain its lease before it has learned that the other peers are alive.
+    /// Seed 2 checks that the peers in a minority do not regain their ownership lease until they have learned that the other peers are
+    /// alive.
     @Test(arguments: Seeds.chosen([2])) func sessionsAndCountersSurviveEveryKindOfFault(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(sessions: seed))
         try simulation.run()

@@ -117,8 +117,8 @@ import PeerCacheTestTraits
         #expect(coalescer.count == 0)
     }
 
-    /// After the only caller that can load has left, the cache's loader continues the load. If the cache has no loader, the next caller
-    /// starts a new load.
+    /// The only waiting caller that can load the key leaves. If the cache has a loader, that loader takes over the load. Otherwise, the
+    /// next caller starts a new load.
     @Test(arguments: [true, false]) mutating func loaderTakesOverWhenAllLeaseholdersHaveLeft(hasLoader: Bool) {
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
@@ -137,7 +137,8 @@ import PeerCacheTestTraits
         #expect(coalescer.count == 0 && coalescer.lease(of: 1) == nil)
     }
 
-    /// The lease is lent to a second caller only once per load, after half of the load timeout.
+    /// If the first caller has not delivered a value after half of the load timeout, the lease is also lent to a second caller. It is not
+    /// lent to a third.
     @Test(arguments: [true, false]) mutating func leaseIsAlsoLentToSecondCallerIfFirstIsSlow(isWaiting: Bool) {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7), late = Duration.milliseconds(2_500)

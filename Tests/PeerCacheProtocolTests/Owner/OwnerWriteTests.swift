@@ -13,8 +13,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The ownership lease can lapse while the process is paused just before it creates the stamp. Checking the lease afterwards detects
-    /// this.
+    /// The process can be paused just before it creates a write's stamp, and the ownership lease can lapse during that pause. The owner
+    /// must therefore check the lease after creating the stamp.
     @Test func leaseIsCheckedAfterStampIsCreated() {
         var write = OwnerWrite(ackedBy: 1, isCallerLocal: false), isServing = true
         let newStamp = write.stamp(above: stamp(1)) {
@@ -37,8 +37,8 @@ import PeerCacheTestTraits
         #expect(step(known: stamp(5)) { $0.successor } == .replicate(confirmations: 0, isRequired: false))
     }
 
-    /// When a caller replays an acknowledged write from its journal, it sends a removal with a stamp just below the write's. A replica that
-    /// has the write keeps it, and a replica that has an older entry drops that entry.
+    /// A caller replays an acknowledged write from its journal by sending a removal. The removal's stamp is just below the stamp of the
+    /// write. A replica that has the write therefore keeps it, and a replica that has an older entry drops that entry.
     @Test func removeOlderDropsOlderEntriesButKeepsAcknowledgedWrite() {
         var write = OwnerWrite(removingOlderThan: stamp(5))
         let removal = write.stamp(above: stamp(4), makeStamp: { $0.successor }, isServing: { true })

@@ -2,8 +2,8 @@ import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
-/// Tests a voter list that its members adopt long before they start voting in it. In the meantime, other lists vote. The early list's
-/// members learn of those votes only when another peer joins them.
+/// Tests an "early" voter list, which its members adopt long before they start voting. In the meantime, the voters of other lists vote on
+/// the slot. The early list's members learn of those votes only when another peer adopts their placement.
 @Suite(.parallel) struct EarlyListTests {
     /// A schedule with three voter lists, which vote in this order: (A, B, C), then (Y, V, W), then (Z, X, Y). The third list is the early
     /// one: its members adopt it before any list has voted.
@@ -60,7 +60,8 @@ import PeerCacheTestTraits
         #expect(schedule.stage.violation == nil)
     }
 
-    /// Z and X crash. Y never voted in their list, but it is the only peer left that can report that list.
+    /// Z and X crash. Y is in the same voter list but never voted in it. Y must still report that list, because no other remaining peer
+    /// can.
     @Test func nonVoterOfEarlyListStillReportsItAsLatest() throws {
         var schedule = try Schedule()
         schedule.voteLate()
@@ -71,8 +72,10 @@ import PeerCacheTestTraits
         #expect(!members.contains { schedule.stage.votes($0) }, "the last write is lost, so no member may vote")
     }
 
-    /// Y responds to a seal and then moves to another placement. Afterwards V votes in another list, and then joins Y's early list. Y's old
-    /// response would make the early list look older than V's vote, so the new voters must seal Y again.
+    /// Y responds to a seal and then moves to another placement. Later, V votes in another list and then adopts the placement of the early
+    /// list.
+    ///
+    /// Y's response predates V's vote, so it would make the early list look outdated. The new voters must therefore seal Y again.
     @Test func peerThatRespondedBeforeLaterVoteIsSealedAgain() throws {
         var schedule = try Schedule()
         let (c, v, w, x, y, z) = (schedule.c, schedule.v, schedule.w, schedule.x, schedule.y, schedule.z)

@@ -3,12 +3,12 @@ import PeerCacheProtocol
 import Testing
 import PeerCacheTestTraits
 
-/// Two peers vote together. A departing member then leaves, which changes the placement's digest. Only one of the two peers votes in the
-/// new placement.
+/// Two peers, `both` and `once`, vote together in placement 7. A departing member then leaves, which creates placement 8 with the same
+/// voters. Only the peer `both` votes in placement 8.
 @Suite(.parallel) struct LaterVoteTests {
-    /// A new voter cannot contact an older voter list whose members are gone. It may skip that list only if it knows when the votes in both
-    /// placements were cast. If a peer reported only its last vote, the slot would stay unavailable forever. This situation arises during
-    /// rolling restarts.
+    /// A new voter learns of an older voter list, but cannot contact that list's departed member. To skip the older list, the new voter
+    /// must know the times of the votes in placements 7 and 8. If `both` reported only its vote in placement 8, the slot would stay
+    /// unavailable forever. This situation arises during rolling restarts.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))

@@ -6,7 +6,8 @@ import PeerCacheTestTraits
 
 /// A placement's digest can recur, because the member table returns to an earlier state once departed members have been purged.
 @Suite(.parallel) struct RecurringPlacementTests {
-    /// If a peer reported the same digest twice, it would look like the votes of two peers, and the receiver would reject the message.
+    /// A peer that has voted twice under the same digest must report that digest only once. A repeated digest would look like the votes of
+    /// two peers, and the receiver would reject the message.
     @Test func recurringPlacementIsReportedOnlyOnce() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], others = Array(ids.dropFirst())
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)), slot = try #require(Slot(index: 3))
@@ -14,7 +15,8 @@ import PeerCacheTestTraits
         configuration.voterWaitTime = .zero
         configuration.slotRange = 0..<10
         var machine = VoterMachine(configuration, quorumSizes: sizes, me: me), now: UInt64 = 1_000
-        /// Adopts a placement. From the second one on, the other peers report that they are already voting. Queries always fail.
+        /// Makes the machine adopt a placement. In every placement but the first, the other peers report that they are already voting.
+        /// Queries always fail.
         func enter(_ digest: UInt64) throws {
             let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: digest, ranks: 3)
             var effects: [VoterMachine.Effect] = []

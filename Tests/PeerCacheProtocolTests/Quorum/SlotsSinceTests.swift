@@ -7,7 +7,8 @@ import WireSamples
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct SlotsSinceTests {
-    /// If there are too many distinct times, the earliest times are rounded up and the latest times stay exact.
+    /// `SlotsSince` stores a limited number of distinct times. Beyond that limit, it rounds up the oldest times and keeps the newest ones
+    /// exact.
     @Test(arguments: Seeds.chosen(1...20)) func earlyTimesAreRoundedUp(seed: UInt64) {
         var random = SeededRandom(seed: seed), times: [SlotsSince] = []
         let slots = (0..<100).compactMap(Slot.init(index:)).shuffled(using: &random)
@@ -19,9 +20,10 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peer P discards a slot, and later votes on it again in a new list. Rounding moves the recorded time of the discard past that vote,
-    /// so P seems to have discarded the new list's data. The machine must not believe this. Only B's response may count, and one response
-    /// is not a quorum.
+    /// Peer P discards a slot at time 50, and votes on the slot again in a new list at time 100. The time of the discard is then rounded up
+    /// to more than 100, so P seems to have discarded the new list's data.
+    ///
+    /// The machine must not believe this, and must not count P's response. The response of peer B alone is not a quorum.
     @Test func roundedUpTimeDoesNotCountAsDiscardingSlot() throws {
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
         let (me, p, b) = (ids[0], ids[1], ids[2])

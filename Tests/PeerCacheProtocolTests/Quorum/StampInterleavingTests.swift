@@ -73,7 +73,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// The new process also uses a different origin tag in its stamps.
+    /// Peer A, whose clock is ahead, crashes and is replaced. The replacement's stamps must be higher than A's, and have a different origin
+    /// tag.
     @Test func successorWithSlowerClockCreatesStampAboveItsPredecessor() throws {
         var stage = try stage(nil, offsets: [5_000, 0, 0])
         let before = stage.latestKnownStamp(b)
@@ -95,7 +96,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// C stores a removal and dies while its acknowledgement is in flight. Its successor merges from A and B, which lack the removal.
+    /// Peer C stores a removal and dies while its acknowledgement is in flight. C's successor fetches the data of A and B, which both lack
+    /// the removal.
     @Test func acknowledgementFromDeadProcessDoesNotCount() throws {
         try expectViolation(of: .acksSurviveRestart) { mutant in
             for (a, b, c) in permutations(a, b, c) {

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// Runs a schedule in which C misses a write, A dies, and a read queries C and A's successor.
+    /// Runs a schedule in which peer C misses a write, peer A dies, and a read then queries C and the successor of A.
     private func violation(afterDeathOf a: Int, _ b: Int, _ c: Int, _ mutant: QuorumScenario.Mutant?) throws -> String? {
         var stage = try stage(3, mutant)
         stage.set(2, at: a, asking: [a, b])
@@ -84,7 +84,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Other peers vote in a placement that B never sees. Only C can tell B about that placement's voter list.
+    /// Peers D and E seal peer C, and then vote in a placement that peer B never sees. Only C can tell B about that placement's voter list.
     @Test func sealedVoterReportsListOfPeerThatSealedIt() throws {
         try expectViolation(of: .openListsKept) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
@@ -158,7 +158,7 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// B crashes before the joining peer D has received any data. A and C together still have every write.
+    /// Peer B crashes before the joining peer D has received any data. Peers A and C together still have every write.
     @Test func slotStaysAvailableAfterOneCrashDuringJoin() throws {
         let order = try ScriptedQuorum.order(of: 4)
         let (a, b, c, d) = (order[3], order[1], order[2], order[0])
@@ -178,8 +178,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// The voter list shrinks from five peers to three, including A and B. A later list seals fewer peers, so A and B must first fetch all
-    /// writes of the five-peer list.
+    /// The voter list shrinks from five peers to A, B and C. The next list will seal fewer peers than a quorum of the original five. Peers
+    /// A and B must therefore fetch all writes of the five-peer list before they vote in the three-peer list.
     @Test func smallerListInheritsAllWritesOfLargerList() throws {
         let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
         let (a, b, c, d, e, f) = (0, 1, 2, 3, 4, 5)
@@ -201,8 +201,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// P becomes the only voter of a smaller list, and has every earlier write. P must still report that it voted in the previous, larger
-    /// list.
+    /// Peer P moves from a list of five to a list of three, in which the other two peers never vote. Although P has every earlier write, it
+    /// must still report that it voted in the list of five.
     @Test func peerWithAllDataStillReportsListsInWhichItVoted() throws {
         let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
         let order = try ScriptedQuorum.order(of: 10)
@@ -227,7 +227,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// C is partitioned while D, E and F take over, after which A and B discard the slot. Only C still reports the original list.
+    /// Peer C is partitioned while D, E and F take over the slot. Peers A and B then discard the slot, so only C still reports the original
+    /// voter list.
     @Test func slotStaysAvailableWhenVoterReturnsAfterHandoff() throws {
         let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
@@ -245,7 +246,7 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// A, B and C discard the slot and later vote on it again. C is then partitioned while D votes in its place.
+    /// Peers A, B and C discard the slot and later vote on it again. C is then partitioned while D votes in its place.
     @Test func slotStaysAvailableIfVotersDiscardedItEarlier() throws {
         let order = try ScriptedQuorum.order(of: 7)
         let (a, b, c, d) = (order[3], order[4], order[5], order[6])
@@ -288,8 +289,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// The slot moves through three voter lists. A voter of the first list discards the slot once the second list is voting, and is
-    /// partitioned while the third list takes over.
+    /// The slot moves through three voter lists: `one`, `two` and `three`. After `two` has started voting, a voter of `one` discards the
+    /// slot. That voter is then partitioned while `three` takes over.
     @Test func slotStaysAvailableWhenPeerReportsDepartedSuccessors() throws {
         let order = try ScriptedQuorum.order(of: 9)
         let (one, two, three) = (Array(order[3...5]), Array(order[0...2]), Array(order[6...8]))
@@ -297,7 +298,7 @@ import PeerCacheTestTraits
         stage.table(one + two)
         for _ in 0..<2 { stage.settle(one + two) }
         #expect(!one.contains { stage.storedValue($0) != nil })
-        // The other voters of the first list crash, followed by those of the second list, one at a time.
+        // The other two voters of `one` crash. Then the voters of `two` crash one at a time.
         stage.crash(one[1])
         stage.crash(one[2])
         var members = two + three
@@ -320,14 +321,15 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// A and B discard the slot, and their successors are then partitioned away. C still has a value that has since been overwritten.
+    /// Peers A and B discard the slot after D, E and F have taken it over. D, E and F are then partitioned from the rest. Peer C still has
+    /// an old value that they have overwritten.
     @Test func peerThatDiscardedSlotCountsOnlyTogetherWithItsSuccessors() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
             var stage = try stage(6, mutant, voters: [a, b, c])
-            // Apply the placement twice. In the second round, A and B learn only that all new voters are voting. This leaves A and B with
-            // no old list to report.
+            // Apply the placement twice. In the second round, peers A and B learn only that D, E and F are all voting. A and B then have no
+            // old list left to report.
             for _ in 0..<2 {
                 stage.table([a, b, d, e, f])
                 for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
@@ -341,8 +343,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A discards the slot. A later placement makes A a voter again, and A is sealed as a member of the original list. A no longer has the
-    /// data, so it must not claim to have that list's writes.
+    /// Peer A discards the slot. A later placement makes A a voter again, and A receives a seal because it was in the original voter list.
+    /// Peer A no longer has the data, so it must not claim to have that list's writes.
     @Test func peerThatDiscardedSlotDoesNotVouchForItWhenSealedAgain() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
@@ -364,8 +366,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The slot has moved through three voter lists. The first list's voters still have their old data. The second list's voters have
-    /// discarded the slot, so they must report the third list.
+    /// The slot has moved through three voter lists: `one`, `two` and `three`. The voters of `one` still have their old data. The voters of
+    /// `two` have discarded the slot, so they must report that `three` has taken over.
     @Test func peerThatDiscardedSlotReportsItsSuccessors() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 9)
@@ -389,7 +391,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A, B and C know only that other peers took over. Those peers are still voting on the other side of a partition.
+    /// Peers A, B and C know only that D, E and F took over the slot. D, E and F are still voting on the other side of a partition.
     @Test func clusterThatKnowsOfEarlierVotesDoesNotBootstrapAgain() throws {
         let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[3], order[4], order[5], order[0], order[1], order[2])

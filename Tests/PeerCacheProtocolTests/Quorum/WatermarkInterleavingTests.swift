@@ -93,8 +93,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// X merges from B, which has the value, and then from A, which has evicted the tombstone. The random search needs 8,253 histories of
-    /// the `mixed` profile to find this.
+    /// A key has been removed. The new voter X first fetches the data of peer B, which still has the value. X then fetches the data of peer
+    /// A, which has evicted the tombstone. The random search needs 8,253 histories of the `mixed` profile to find this.
     @Test func mergeDiscardsEntryIfAnotherSourceDroppedNewerOne() throws {
         try expectViolation(of: .blindFloorMerge) { mutant in
             for (a, b, c) in permutations(a, b, c) {
@@ -125,7 +125,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A completed `set` must be stored. The history checker cannot detect a violation, because no read returns a wrong value.
+    /// A `set` may complete only if its value is stored. No read returns a wrong value here, so the history checker would not notice a
+    /// violation. The test therefore checks the result of the `set` directly.
     @Test func setThatVotersCannotStoreDoesNotComplete() throws {
         try expectViolation(of: .countsForgottenAcks) { mutant in
             var stage = try stage(mutant)

@@ -36,14 +36,14 @@ import PeerCacheTestTraits
         dirty.acknowledge(at: 61_000, lag: 5_000)
         #expect(dirty.oldest == nil && dirty.all == buckets(1, 2, 3))
         #expect(dirty.take(at: 120_999) == nil)
-        // A newly dirty bucket goes into the same request as the repeated invalidations that are due. Its own repeat is scheduled
-        // separately.
+        // Bucket 4 becomes dirty just when the invalidations of buckets 1 to 3 are due to be repeated. One request carries all four. The
+        // repeat of bucket 4 is scheduled separately.
         dirty.markDirty(buckets(4), at: 121_000)
         #expect(dirty.take(at: 121_000) == buckets(1, 2, 3, 4))
         dirty.acknowledge(at: 121_000, lag: 5_000)
         #expect(dirty.all == buckets(4) && dirty.take(at: 125_999) == nil)
         #expect(dirty.take(at: 126_000) == buckets(4))
-        // Scheduling a repeat while a request is in flight must not tie the repeat to that request.
+        // Schedule a repeat of bucket 5 while a request for bucket 4 is in flight. Requeuing that request must not affect bucket 5.
         dirty.scheduleRepeat(buckets(5), delay: 10_000, lag: 5_000, at: 126_000)
         dirty.requeue(at: 126_000)
         #expect(dirty.take(at: 126_000) == buckets(4))

@@ -70,8 +70,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key)?.stamp == StoreFixture.stamp(5))
     }
 
-    /// The former owner's clock is ahead. The new owner advances its own clock from the former owner's report, so that its writes get
-    /// higher stamps.
+    /// The former owner's clock is ahead. The new owner advances its own clock to the reading that the former owner reports. The new
+    /// owner's writes therefore get higher stamps than the former owner's.
     @Test func newOwnerMergesFormerOwnersClockBeforeFirstStamp() {
         var former = HybridLogicalClock(), next = HybridLogicalClock()
         let wall = StoreFixture.milliseconds

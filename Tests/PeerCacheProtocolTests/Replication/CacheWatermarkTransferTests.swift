@@ -4,8 +4,8 @@ import PeerCacheStore
 import Testing
 import PeerCacheTestTraits
 
-/// Tests transfers of a slot that a peer already has for one cache and is still fetching for another. Both the source and the target must
-/// keep the two caches' watermarks separate.
+/// Tests transfers of a slot that is shared by two caches. A peer already has the slot's entries of one cache, and is still fetching those
+/// of the other cache. Both the source and the target must keep the two caches' watermarks separate.
 @Suite(.parallel) struct CacheWatermarkTransferTests {
     private let (source, target): (StoreFixture, StoreFixture)
     /// A cache with few replicas and one with many, both registered in both stores.
@@ -77,7 +77,7 @@ import PeerCacheTestTraits
         #expect(target.knownStamp(other) == StoreFixture.stamp(5))
     }
 
-    /// The source replicates the slot for only one of the two caches.
+    /// The source is a replica of the slot in the cache `many`, but not in the cache `few`.
     @Test func entriesAreKeptIfSourceIsNotAuthoritativeForTheirCache() throws {
         target.store.beginTransfer(target.slot, [few, many])
         raiseWatermark(source, to: 100)
@@ -85,7 +85,7 @@ import PeerCacheTestTraits
         target.apply(other, StoreFixture.stamp(5))
         try mergeBatch { [many] in $0 == many }
         #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
-        // Entries of that cache from another source are still accepted.
+        // The target still accepts old entries of `few` from another source.
         let late = Self.neighbour(of: key, "late", source)
         #expect(target.apply(late, StoreFixture.stamp(5)) == .stored)
     }

@@ -5,7 +5,7 @@ import PeerCacheTestTraits
 
 /// Tests takeovers that are delayed by a slow replica or interrupted by another membership change.
 @Suite(.parallel) struct SlowTakeoverTests {
-    /// The late replica may have the only copy of a write that the crashed owner acknowledged.
+    /// A replica that responds late may be the only peer that has a write that the crashed owner acknowledged.
     @Test(arguments: [false, true]) func successorOfCrashedOwnerWaitsForLateReplica(reportsInTime: Bool) throws {
         var cluster = MachineCluster(peers: 3, copies: [3])
         try cluster.setPlacement([0, 1, 2])

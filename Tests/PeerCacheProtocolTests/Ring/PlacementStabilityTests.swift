@@ -53,7 +53,7 @@ import PeerCacheTestTraits
         #expect(change.keptByPreviousOwner >= 0.99, "seed 21")
     }
 
-    /// With zones, a slot's new owner may be another peer in the removed peer's zone. The first replica then remains a replica instead of
+    /// With zones, a removed peer's slot may go to another peer in the same zone. The slot's first replica then keeps its role instead of
     /// becoming the owner.
     @Test func replicasInOtherZonesKeepTheirSlots() throws {
         var random = SeededRandom(seed: 22)
@@ -64,7 +64,7 @@ import PeerCacheTestTraits
     }
 }
 
-/// Compares the placements with and without one peer. The difference describes both that peer's departure and its join.
+/// Compares the placements with and without one peer. The same difference applies whether that peer leaves or joins.
 private struct Change {
     /// The number of slots that change owners, as a multiple of the fair share among N peers.
     var moved = 0.0

@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         #expect(throws: Never.self) { try answer.all.first?.get() }
     }
 
-    /// A call does use the event loop if gossip was sent since the last response, so the test makes several attempts.
+    /// If gossip was sent after the last response, the next call goes through the event loop. The test therefore makes several attempts.
     @Test func singleCallBypassesEventLoop() async throws {
         try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 1)), box = UncheckedBox(peer)

@@ -57,7 +57,8 @@ import PeerCacheTestTraits
             let marker = "nobody may read this", calls = 100
             let small = Array(String(repeating: marker, count: 750).utf8), large = Array(String(repeating: marker, count: 40_000).utf8)
             let answered = Lock(0)
-            // The peer responds without reading, so few calls are in flight and the socket fills up in the middle of a direct write.
+            // The peer responds without reading the requests. The responses keep the number of calls in flight low, so direct writes stay
+            // enabled. The unread requests eventually fill the socket in the middle of a direct write.
             for _ in 0..<calls {
                 let before = answered.withLock { $0 }
                 var sent: UInt64 = 0

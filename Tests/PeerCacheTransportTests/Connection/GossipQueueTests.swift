@@ -7,8 +7,8 @@ import Testing
 import WireSamples
 import PeerCacheTestTraits
 
-/// Tests how long gossip waits on a connection that is saturated with values. The delay is measured in bytes that the receiver has to read
-/// first, which is proportional to the latency.
+/// Tests how long gossip waits on a connection that is saturated with values. The tests count the bytes that the receiver has to read
+/// before the gossip arrives, because the delay is proportional to that count.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(2))) struct GossipQueueTests {
     private let id = PeerID(high: 0xF0, low: 1)
     private static let limits: @Sendable (inout ConnectionLimits) -> Void = {

@@ -30,7 +30,8 @@ import PeerCacheTestTraits
         return member
     }
 
-    /// One address may have 32 pending handshakes. Each further one closes the oldest, so a member at the same address can still connect.
+    /// One address may have 32 pending handshakes. Each additional handshake closes the oldest one, so a real member at the same address
+    /// can still connect.
     @Test func perAddressLimitClosesOldestHandshake() async throws {
         try await TransportFixture.run { bench in
             let idle = try await openIdleConnections(bench, 35)

@@ -9,7 +9,8 @@ import PeerCacheTestTraits
 
 /// Tests a connection that is reset while its last requests are being handled.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct ResetWhileReadingTests {
-    /// The first responses are flushed in the middle of a frame. That write fails, and NIO then reads the remaining bytes reentrantly.
+    /// The transport flushes the first responses while it is still handling a frame of requests. That write fails because of the reset, and
+    /// NIO then reads the remaining bytes reentrantly.
     @Test func reentrantReadDoesNotCorruptCurrentFrame() async throws {
         try await TransportFixture.run { bench in
             for round in 1...20 as ClosedRange<UInt64> {
@@ -25,7 +26,7 @@ import PeerCacheTestTraits
                         connection.respond(WireResponse(id: id, status: .ok))
                     }
                 }
-                // The first read is short, so it contains only the first frame. The others stay in the socket.
+                // The transport's first read is short, so it contains only the first frame. The other frames stay in the socket.
                 let frames = (0..<20).map { $0 * 100 + 1...$0 * 100 + 60 as ClosedRange<UInt64> }, bytes = frames.flatMap(frame)
                 _ = peer?.write(bytes)
                 peer?.closeByReset()

@@ -134,7 +134,7 @@ private final class Bench {
         }
     }
 
-    /// A cancellation drops only the caller's own request, and nothing else with that ID.
+    /// A cancellation drops a caller's partly received request. It does not drop a replicated write or a response that has the same ID.
     @Test func cancelKeepsReplicatedWritesAndResponses() throws {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request(.apply), bytes: 1) && assembly.begin(2, response, bytes: 1))

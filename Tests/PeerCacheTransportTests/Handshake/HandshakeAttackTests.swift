@@ -11,7 +11,8 @@ import PeerCacheTestTraits
     static let rounds = 100_000
     #endif
 
-    /// The transport decodes frames only after `handle(finish:)` has succeeded, so `decoderCalls` counts how often it would have.
+    /// The transport decodes frames only after `handle(finish:)` has succeeded. `decoderCalls` therefore counts the successful calls to
+    /// that method, and must stay zero.
     @Test(arguments: [UInt64(1)])
     func randomOrTruncatedHandshakesNeverReachDecoder(seed: UInt64) {
         var random = SeededRandom(seed: seed)
@@ -72,7 +73,8 @@ import PeerCacheTestTraits
         _ = own.handle(hello: hello)
         let unproved = own.errorOfFinish(Array(hello[96...]))
         #expect(unproved == .wrongProof)
-        // Reflect the dialer's nonce, key and ID in a well-formed answer, and then the listener's MAC as the finish.
+        // First, send the dialer a well-formed answer that contains the dialer's own nonce, key and ID. Second, send the listener its own
+        // MAC as the finish message.
         let honest = Exchange(Fixture.dialer(), Fixture.listener())
         dialer = Fixture.dialer()
         let mirrored = honest.answer.replacing(16..<48, with: hello[32..<64]).replacing(48..<80, with: hello[64..<96])

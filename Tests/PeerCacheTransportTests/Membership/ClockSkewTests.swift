@@ -68,8 +68,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The clocks agreed when the peers connected, so one host must have been suspended since then. The next handshake determines which
-    /// clock is wrong.
+    /// The clocks agreed when the peers connected, so one host must have been suspended in the meantime. The next handshake determines
+    /// which clock is wrong.
     @Test func frameTooFarAheadClosesConnection() async throws {
         try await run { bench in
             let ahead = (ClusterClock.wallMilliseconds + Self.aheadMilliseconds) << 16

@@ -44,8 +44,8 @@ import PeerCacheTestTraits
             for bench in benches { await bench.stop() }
         }
     }
-    /// A developer starts one instance with `.dns("localhost", …)`. When the instance dials a discovered address and reaches itself, it
-    /// knows that discovery lists it. This works even if it advertises a different host name.
+    /// A developer starts one instance with `.dns("localhost", …)`. The instance dials a discovered address and reaches itself, which
+    /// proves that discovery lists the instance. This works even if the instance advertises a different host name.
     @Test(arguments: [nil, "laptop.test"]) func singleLocalPeerStartsAloneImmediately(advertising host: String?) async throws {
         let port = Lock<UInt16?>(nil)
         let bench = try await TransportFixture {
