@@ -8,8 +8,8 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct ClusterTimeTests {
     private static let second: Int64 = 1_000_000_000, wall: UInt64 = 1_700_000_000_000
 
-    /// A simulated peer. It counts the members that it believes share its cluster time. Right after the peer resumes from a pause, this
-    /// count is too high.
+    /// A simulated peer. Its member count is the number of peers that it believes have the same cluster time. Right after the peer resumes
+    /// from a pause, this count is too high.
     private struct Peer {
         let id: PeerID
         var time: ClusterTime
@@ -75,7 +75,8 @@ import PeerCacheTestTraits
         #expect([one, other].map { $0.milliseconds(at: 0) } == [60_000, 60_000])
     }
 
-    /// When the paused peer resumes, it still counts itself and all other peers as members, so its member count is one higher than theirs.
+    /// The other peers have removed the paused peer from their member counts. When the paused peer resumes, it still counts every member,
+    /// so its side looks larger by one. The paused peer must adopt the other peers' time anyway.
     @Test func pausedPeerAdoptsClusterTimeWithoutMovingOtherPeers() {
         for left in 1...4 {
             var others = (1...UInt64(left)).map { Peer($0, members: left) }

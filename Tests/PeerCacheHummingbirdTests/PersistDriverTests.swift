@@ -74,7 +74,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// With `SessionMiddleware`, a request that began before the logout writes its session back afterwards, without an expiry.
+    /// A request can begin before a logout and end after it. `SessionMiddleware` then writes the removed session back without an expiry.
+    /// That write must not restore the session.
     @Test func setWithoutExpiryDoesNotRestoreRemovedSession() async throws {
         try await withDrivers { first, second in
             for key in (0..<10).map({ "session \($0)" }) {

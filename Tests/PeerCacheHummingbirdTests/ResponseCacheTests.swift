@@ -468,7 +468,7 @@ import PeerCacheTestTraits
                 clients += 1
                 return gate.calls == 2
             }
-            // The handler is blocked, but only the request that called it has to wait.
+            // The handler is blocked. Only the request that called the handler waits, and all other requests get the stale page.
             for site in sites { #expect(try await site.send("/p").body == "1") }
             var body = bodies.makeAsyncIterator()
             for _ in 1..<clients { #expect(await body.next() == "1") }

@@ -45,7 +45,8 @@ import PeerCacheTestTraits
             let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, unresponsive = cluster.peers[2]
             try await cluster.settle()
             let cache = ByteCache(unresponsive, "persist").cache, routing = unresponsive.cluster.table.routing
-            /// Returns IDs for which the unresponsive peer owns only the hashed key, or only the plain key if `hashed` is false.
+            /// Returns session IDs for which the unresponsive peer owns exactly one of the two keys.
+            /// - Parameter hashed: If `true`, the peer owns the hashed key. Otherwise, it owns the plain key.
             func ids(hashed: Bool) -> [String] {
                 (0..<500).map { "id \($0)" }.filter { id in
                     routing.isOwned(cache.hash(Array(id.utf8))) != hashed

@@ -8,7 +8,7 @@ import PeerCacheTestTraits
 
 /// Tests the near cache's thread safety, its reentrancy from `deinit`, and that hits do not allocate.
 @Suite(.realTime) struct NearConcurrencyTests {
-    /// An object that calls the store from its `deinit`. This would deadlock if the store released it under a lock.
+    /// An object that calls the store from its `deinit`. That call would deadlock if the store released the object while holding a lock.
     final class Caller: Sendable {
         let store: NearStore, hash: UInt64, calls: Tracked.Count
 

@@ -63,7 +63,8 @@ import PeerCacheTestTraits
                 let expires = now + UInt64.random(in: 0...400, using: &random), bytes = Int.random(in: 0...900, using: &random)
                 let expected = model.insert(key, step, stamp: stamp, expires: expires, now: now)
                 let result = near.insert(key, step, stamp: stamp, bytes: bytes, expires: expires, now: now, count: count)
-                // The store may have evicted a newer entry that the model still has, and then it accepts this older one.
+                // A bounded store may have evicted a newer entry that the model still has. The store then accepts an older entry that the
+                // model rejects.
                 if isUnbounded { #expect(result == expected, "seed \(seed) step \(step)") }
                 if !isUnbounded, result == .stored, expected == .superseded {
                     model.entries[key] = Entry(value: step, stamp: stamp, expires: expires)

@@ -185,7 +185,7 @@ import PeerCacheTestTraits
         #expect(retained == 20 && near.store.usage.entries == 400)
     }
 
-    /// Frequently used keys stay cached even if they are idle during a scan of cold keys. CLOCK alone would evict them, as LRU would.
+    /// Frequently used keys stay cached even if they are not read during a scan of cold keys. Plain CLOCK or LRU eviction would lose them.
     @Test(arguments: [1, 16]) func scanOfColdKeysDoesNotFlushStore(shards: Int) {
         let near = NearFixture(entries: 800, cost: 1 << 30, shards: shards)
         for round in 0..<4 {

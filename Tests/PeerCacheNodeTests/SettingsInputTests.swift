@@ -129,8 +129,8 @@ import PeerCacheTestTraits
         #expect(found.admin == nil && found.security != nil && warnings == [])
     }
 
-    /// The stray characters must stay in the name, because running peers may have them too. Removing them would split the cluster during a
-    /// rolling deploy.
+    /// Stray characters must stay in the cluster name, because the running peers may have the same characters in theirs. Removing the
+    /// characters would split the cluster during a rolling deploy.
     @Test(arguments: [("\"shop\"", "quotation marks"), ("\u{FEFF}shop", "byte-order mark"), ("shop\r", "CR"), ("shop ", "white space")])
     func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_CLUSTER": name]).peerConfiguration.cluster == name)

@@ -87,7 +87,7 @@ import PeerCacheTestTraits
             return true
         } _: { _, cache, owner in
             let error = await #expect(throws: PeerCacheError.self) { try await call.run(on: cache) }
-            // A write is indeterminate if the deadline passes before its last refusal arrives.
+            // If the deadline passes while a write is waiting for the owner's refusal, the write's outcome is indeterminate.
             #expect(error?.code == .peerUnreachable || (call == .set && error?.code == .indeterminate))
             try await eventually("the owner has received a request") { owner.count(of: call.request) > 0 }
             #expect(owner.count(of: call.request) <= 3, "only three round trips of 400 ms can start within one second")
@@ -153,7 +153,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// With `ackedBy: 2` the keys are written individually, and the last one starts only when an earlier one has finished.
+    /// With `ackedBy: 2`, the keys are written individually. The test writes one more key than the concurrency limit allows, so the last
+    /// write cannot start until another has finished.
     @Test func individualWritesOfSetManyShareOneDeadline() async throws {
         let width = LoadLimiter.maxConcurrency, received = Lock(0)
         try await withScriptedOwner(options: .init(copies: 3, ackedBy: 2)) { request, connection, peer in

@@ -33,7 +33,8 @@ import Testing
         var ping = RedisCommands()
         ping.append("PING")
 
-        // A caller that is never resumed cannot be cancelled, so it runs in its own task and the test waits for a promise instead.
+        // If the connection never resumed the caller, cancellation could not end the wait either. Run the caller in its own task, and wait
+        // for a promise that has a timeout.
         let loop = group.next(), replies = loop.makePromise(of: [RedisReply].self)
         let caller = replies.completeWithTask { [ping] in try await connection.send(ping) }
         let timeout = loop.scheduleTask(in: .seconds(20)) { replies.fail(CallerWasNotResumed()) }

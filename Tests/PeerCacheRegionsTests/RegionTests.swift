@@ -104,7 +104,8 @@ import PeerCacheTestTraits
             for key in 20..<40 { try await eu[key % 2].set(key, "new") }
             for key in 40..<60 { try await eu[key % 2].update(key) { $0 = nil } }
             try await regions.expect(regions.us, 0..<60, "new")
-            // Writing the value that the other region already has does not invalidate it, and no invalidation is echoed back.
+            // The US region now writes the value that the EU region already has. This must not invalidate the EU region's entries, and the
+            // EU region must not send an invalidation back.
             let loads = rows.loads.withLock { $0 }
             for key in 20..<40 { try await us[key % 2].set(key, "new") }
             try await eventually("all invalidations are delivered") {
@@ -201,7 +202,7 @@ import PeerCacheTestTraits
     @Test func valuesAreReplicatedAcrossRegions() async throws {
         try await withRegions(CacheOptions(ttl: .seconds(600), nearFor: .zero, acrossRegions: .values)) { regions in
             let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
-            // For 30 seconds after the cluster forms, an owner cannot know whether other peers have written to its keys.
+            // During the first 30 seconds after the cluster forms, an owner cannot know whether other peers have written to its keys.
             for cluster in [regions.eu, regions.us] {
                 try await eventually("the owners know of all writes to their keys") {
                     cluster.clock.advance(by: .seconds(1))

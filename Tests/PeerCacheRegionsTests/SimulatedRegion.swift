@@ -50,7 +50,7 @@ struct SimulatedRegion {
     /// The time at which the remote database has replicated all writes from the last partition.
     private var caughtUpAt: Int64 = 0
     private let hashes: [UInt64]
-    /// The versions of each key, with the time at which each reaches the remote database.
+    /// The versions of each key. `since` is the time at which the version reaches the remote database.
     private var rows = [[(version: Int, since: Int64)]](repeating: [(0, 0)], count: SimulatedRegion.keys)
     private var remoteEntries = [CachedEntry?](repeating: nil, count: SimulatedRegion.keys),
         removedAt = [Int64](repeating: 0, count: SimulatedRegion.keys)

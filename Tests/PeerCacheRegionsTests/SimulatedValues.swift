@@ -10,7 +10,8 @@ import PeerCacheTesting
 /// A model of value replication between two regions in virtual time, used by `SimulatedRegionTests`. Both regions write keys, sometimes
 /// concurrently. Messages are delayed or lost, and keys change owners.
 ///
-/// Production code (`RegionResponse`, `Outbox`, `RecentReplicatedWrites`) decides whether a value may be replicated. All times are in milliseconds.
+/// Production code (`RegionResponse`, `Outbox`, `RecentReplicatedWrites`) decides whether a value may be replicated. All times are in
+/// milliseconds.
 struct SimulatedValues {
     private struct CachedEntry {
         /// The cached version, or nil if the key has no value. An entry without a value still has a stamp.

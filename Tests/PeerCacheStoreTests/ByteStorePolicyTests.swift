@@ -109,7 +109,8 @@ import PeerCacheTestTraits
         #expect(subject.store.checkInvariants() == nil)
     }
 
-    /// Entries move into their own lists when a quota is set, and back when it is removed.
+    /// When a cache gets a quota, its entries move into separate eviction lists. When the quota is removed, they move back to the shared
+    /// lists.
     @Test(arguments: PolicyKind.allCases)
     func quotaCanBeSetChangedAndRemoved(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20)

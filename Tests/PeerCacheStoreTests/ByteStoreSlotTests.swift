@@ -42,7 +42,7 @@ import PeerCacheTestTraits
         store.beginTransfer(fixture.slot, [fixture.cache])
         #expect(fixture.apply(first, Fixture.stamp(50)) == .stored)
         #expect(fixture.apply(foreign, Fixture.stamp(99)) == .discarded)
-        // One peer sends its watermark. Another peer has missed the removal and sends an older entry.
+        // One sending peer reports a watermark of 70. Another has missed the removal behind that watermark, and sends an older entry.
         raiseWatermarks(to: 70)
         #expect(fixture.apply(second, Fixture.stamp(60)) == .discarded)
         #expect(fixture.apply(second, Fixture.stamp(80)) == .stored)

@@ -54,7 +54,7 @@ import PeerCacheTestTraits
     @Test(arguments: PolicyKind.allCases) func estimatesAreWithinTwoPercentagePoints(policy: PolicyKind) throws {
         var random = SeededRandom(seed: 5)
         let requests = (0..<200_000).map { number -> Request in
-            // Raising the key count to a uniform random power makes the popularity of key n proportional to 1/n.
+            // The key is 120,000 raised to a uniformly random exponent. This makes the popularity of key n proportional to 1/n.
             let uniform = Double(random.next() >> 11) / Double(1 << 53)
             let key = number.isMultiple(of: 20) ? UInt32(1_000_000 + number) : UInt32(pow(120_000, uniform))
             return Request(key: key, bytes: 100 + Int(key % 7) * 150)
@@ -101,7 +101,7 @@ import PeerCacheTestTraits
         #expect(store.missRatioEstimate(store.memory) == MissRatioEstimate())
     }
 
-    /// The factor 4/3 converts the store's limit to the peer's memory, of which the store gets three quarters.
+    /// The store gets three quarters of the peer's memory, so the peer's memory is 4/3 of the store's limit.
     @Test(arguments: [1, 4, 64, 1024]) func sampleTakesAtMostHalfAPercentOfMemory(megabytes: Int) throws {
         #expect(MissRatioEstimator.charge(limit: megabytes << 20) <= (megabytes << 20) * 4 / 3 / 200)
     }

@@ -63,11 +63,12 @@ import PeerCacheTestTraits
         #expect(apply(Write(version: 5, stamp: 15), key, fixture) == .superseded)
         let dropped = fixture.drop(key)
         #expect(dropped)
-        // Another replica may still have version 5 with stamp 15. A read from both replicas must not treat that as the newest.
+        // Another replica may still have version 5 with stamp 15. A read that queries both replicas must not treat version 5 as the newest.
         #expect(fixture.knownStamp(key) > StoreFixture.stamp(15))
     }
 
-    /// The journal's removals have no version. They reject every write with an older stamp, whatever its version.
+    /// Removals that a caller replays from its journal have no source version. Such a removal rejects every write with an older stamp,
+    /// whatever the write's version is.
     @Test func unversionedRemovalDropsEntryAndRejectsOlderWrites() throws {
         let fixture = try fixture(), key = fixture.key("a"), other = fixture.key("b")
         apply(Write(version: 7, stamp: 12), key, fixture)
@@ -100,7 +101,7 @@ import PeerCacheTestTraits
         #expect(storedWrite(key, fixture) == Write(version: 7, stamp: 12))
     }
 
-    /// Version 5 has the higher stamp, but it must lose the repair, whichever replica has it.
+    /// Version 5 has a higher stamp than version 7. The repair must keep version 7, whichever replica has it.
     @Test(arguments: [true, false]) func repairKeepsAndSendsHigherVersion(isLocalHigher: Bool) throws {
         let (local, remote) = (try fixture(), try fixture()), key = local.key("a")
         let (high, low) = (Write(version: 7, stamp: 12), Write(version: 5, stamp: 15))

@@ -34,7 +34,8 @@ import PeerCacheTestTraits
         #expect(fixture.storedInfo(key)?.expiry == nil)
     }
 
-    /// Older peers keep nothing after its TTL, so a transfer to them must treat a stale value as dropped.
+    /// Peers of earlier versions do not keep a value after its TTL. A transfer to such a peer must therefore treat a stale value as
+    /// dropped.
     @Test func transferIncludesStaleValuesOnlyOnRequest() throws {
         let source = try fixture(), key = source.key("a"), fresh = source.key("b")
         source.apply(fresh, Fixture.stamp(-5_000))

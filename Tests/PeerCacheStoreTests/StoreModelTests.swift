@@ -141,8 +141,8 @@ private struct ModelRun {
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: UInt32(pick(3)))
             store.raiseClearWatermark(key.id.cache, to: stamp)
             model.clearWatermarks[key.id.cache] = max(stamp, model.clearWatermarks[key.id.cache] ?? .zero)
-            // Without exact LRU, the model assumes that every missing key was evicted. Sweep now, so that it does not later mistake the
-            // cleared entries for evicted ones.
+            // Without exact LRU, the model assumes that every missing key was evicted. Sweep now, so that the model does not later mistake
+            // the cleared entries for evicted ones.
             return agree(store.clearWatermark(key.id.cache), model.clearWatermarks[key.id.cache] ?? .zero, "clear watermark")
                 && (isExact || sweep(evictionsBefore: store.memory.evictions))
         }
@@ -200,7 +200,8 @@ private struct ModelRun {
             && quotasAreRespected() && agree(store.storedInfo(key.id, bytes), model.visible(key)?.info, "entry after write")
     }
 
-    /// Expires entries in the model as a write does in the store. A write drops only a few, so a larger backlog is expired explicitly.
+    /// Drops the model's expired entries, because a write does the same in the store. The store drops only a few entries per write. If more
+    /// than ten have expired, this method therefore also expires them in the store.
     private mutating func expireBeforeWrite(_ key: TestKey) {
         guard model.slots.contains(key.id.slot.index) else { return }
         let (before, now) = (model, now)

@@ -78,7 +78,8 @@ import PeerCacheTestTraits
         for batch in 0..<30 {
             remove((100 * batch..<100 * batch + 100).map(tag), at: 20)
             if sweepsInBackground { fixture.store.sweepRemovedTags(workMax: 1 << 20) }
-            // Store an old value with the removed tag late, when the background sweep for that removal may already have passed its slot.
+            // An old value with the removed tag arrives late. By now, the background sweep for that removal may have passed the value's
+            // slot.
             if batch == 6 { store(late, tags: [tag(-1)], at: 2) }
         }
         #expect(fixture.store.tagLog.discardedClock(in: fixture.cache) > StoreFixture.stamp(10).clock)

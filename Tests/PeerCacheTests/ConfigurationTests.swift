@@ -105,7 +105,8 @@ private final class OtherGroup: EventLoopGroup {
         try await expectError(.invalidConfiguration) { try await peer.run() }
     }
 
-    /// If a cache needs both of its two replicas, for example, losing one peer permanently would make that peer's keys unavailable forever.
+    /// This cache needs both of its replicas for every write. Without `strictResetAfter`, the permanent loss of one peer would make that
+    /// peer's keys unavailable forever.
     @Test func strictCacheWithoutFaultToleranceRequiresStrictResetAfter() async throws {
         let options = CacheOptions(copies: 2, ackedBy: 2)
         let without = try CachePeer(configuration: testConfiguration { $0.minimumPeers = 2 })

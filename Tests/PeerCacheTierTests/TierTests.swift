@@ -82,8 +82,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If misses are rare, the cache's watermark is seldom read, so a full tier server evicts it first. Without the watermark, no entry in
-    /// the tier would be valid after a restart.
+    /// A full tier server evicts its least recently used keys, which can include the cache's watermark. The peers must write the watermark
+    /// again. Without it, no entry in the tier would be valid after a restart.
     @Test func evictedWatermarkIsRewritten() async throws {
         let watermark = TierKeyFormat(cluster: "test", cache: "c").watermarkKey
         try await withPeers(2, hasLoader: false) { peers, caches in

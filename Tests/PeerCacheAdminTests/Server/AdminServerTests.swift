@@ -146,7 +146,8 @@ import PeerCacheTestTraits
         try await withAdmin(configure: { $0.memory = .megabytes(2) }) { peers, port in
             let pages = peers[0].cache("pages", key: String.self, value: [UInt8].self)
             let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .init(copies: 3, ackedBy: 2))
-            // Another cache can evict sessions only if they take up more than half of the store, so write more than that.
+            // Another cache can evict sessions only if the sessions take up more than half of the store. Write enough sessions to exceed
+            // that.
             let value = [UInt8](repeating: 1, count: 10_000)
             for id in 0..<200 { try await sessions.set(id, value) }
             var page = "", number = 0

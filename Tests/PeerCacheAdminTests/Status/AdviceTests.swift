@@ -66,8 +66,8 @@ import PeerCacheTestTraits
         #expect(roomy.findings.map(\.level) == [.good])
     }
 
-    /// The first cache has a loader that runs for reads from other peers. The second cache has no loader. The total must account for the
-    /// misses of both caches.
+    /// Two kinds of read are not hits: reads that run a loader (60 of the 100 in `loaded`), and misses in a cache without a loader (50 in
+    /// `sessions`). The total must exclude both kinds.
     @Test func totalHitsAreTheSumOfPerCacheHits() {
         var loaded = CacheTotals(name: "loaded", isStrict: false, copies: 1), sessions = loaded
         (loaded.peer, loaded.loads, sessions.own, sessions.misses) = (100, 60, 50, 50)

@@ -60,8 +60,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A join waits for a stalled transaction only until an idle timeout or a total timeout expires. Each test case disables one timeout to
-    /// check the other. The transaction's locks outlast the test's wait, so their expiry cannot be what unblocks the join.
+    /// Two timeouts limit how long a join waits for a stalled transaction: an idle timeout and a total timeout. Each test case disables one
+    /// timeout to check the other. The locks' own deadline is longer than the test waits, so that deadline cannot be what unblocks the
+    /// join.
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
         try await withPorts(3, configure: useLongTimeout) { peers, ports in
             for peer in peers {

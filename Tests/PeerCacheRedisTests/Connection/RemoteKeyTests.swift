@@ -102,7 +102,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Within a single atomic change, later commands see the full TTL that the client set, before the cache caps it.
+    /// The cache caps a TTL only when it stores the value. Inside a transaction, the commands after `PEXPIREAT` therefore see the uncapped
+    /// TTL.
     @Test func maximumExpiryDoesNotOverflowInTransaction() async throws {
         try await withMemoryPort { client in
             for command in ["SET k v", "MULTI", "PEXPIREAT k 9223372036854775807", "EXPIRETIME k", "PEXPIRETIME k", "TTL k"] {
@@ -149,7 +150,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The limit applies to the replies of a transaction's steps before they are combined.
+    /// The size limit applies to the total size of the steps' replies, and is enforced before those replies are combined into one.
     @Test func totalReplySizeIsLimited() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
         let value = ByteBuffer(repeating: 0x61, count: 6 << 20), keys = [Array("a".utf8), Array("b".utf8)]

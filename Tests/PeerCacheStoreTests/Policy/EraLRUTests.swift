@@ -38,8 +38,8 @@ import PeerCacheTestTraits
         #expect(replay("abab", capacity: 2, exact: true) == "abAB")
     }
 
-    /// A hit moves an entry at most once per period (era). With fewer than 32 entries, every insert begins a new era, so the first hit
-    /// after an insert always moves the entry.
+    /// A hit moves an entry at most once per era. With fewer than 32 entries, every insert begins a new era, so the first hit after an
+    /// insert always moves the entry.
     @Test func smallCacheMovesEntryOnFirstHitAfterInsert() {
         #expect(replay("abcadaebf", capacity: 3, exact: false) == "abcA-bdA-ce-db-af")
     }
@@ -47,13 +47,13 @@ import PeerCacheTestTraits
     @Test func hitMovesEntryOncePerEra() {
         let cache = TestPolicy(.lru)
         let handles = (0..<73).map { cache.insert(key: $0) }
-        // A new period (era) begins every four inserts here. A hit does not move an entry that is already marked with the current era.
+        // A new era begins every four inserts here. A hit does not move an entry that is already marked with the current era.
         let current = handles.filter { cache.entries.era($0) == cache.era }
         #expect(!current.isEmpty && current.count <= 4)
         let order = cache.entries.handles(cache.policy.lru)
         for handle in current { cache.hit(handle) }
         #expect(cache.entries.handles(cache.policy.lru) == order)
-        // An entry that was last moved in an earlier period moves to the front, but only on its first hit.
+        // An entry that was last moved in an earlier era moves to the front, but only on its first hit.
         cache.hit(handles[0])
         #expect(cache.policy.lru.front == handles[0] && cache.entries.era(handles[0]) == cache.era)
         cache.hit(handles[1])

@@ -57,7 +57,7 @@ import PeerCacheTestTraits
         let (cache, handles) = full(500, uses: 3)
         for number in 0..<50 { _ = replace(1000 + number, in: cache) }
         #expect(handles.count { cache.isResident($0) } >= 500 - 40)
-        // Explicit writes enter the main queue even though their keys are new. Their `admitted` flag is cleared there.
+        // Explicit writes enter the main queue even though their keys are new. Entering the main queue clears their `admitted` flag.
         let writes = (0..<200).map { replace(2000 + $0, explicit: true, in: cache).handle }
         #expect(writes.allSatisfy { cache.isResident($0) })
         #expect(cache.entries.queue(writes[0]) == 2 && cache.entries.state(writes[0]) & PolicyState.admitted == 0)

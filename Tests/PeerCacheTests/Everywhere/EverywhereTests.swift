@@ -114,9 +114,10 @@ import PeerCacheTestTraits
         try await eventually("the hung load is cancelled") { peer.engine.loaders.count == 0 }
     }
 
-    /// The stamp of the first load must be created when the loader starts, not when the value is registered. The load runs in a separate
-    /// task, so the test reads the clock right after registering and repeats until it sees a later stamp. A stamp from the registration
-    /// would always be earlier.
+    /// The stamp of the first load must be created when the loader starts, not when the value is registered.
+    ///
+    /// The test reads the clock right after registering, and expects the load's stamp to be later than that reading. The load runs in a
+    /// separate task and may start before the clock is read, so the test makes several attempts.
     @Test func stampIsCreatedWhenTheLoaderStarts() async throws {
         let peer = try CachePeer.alone()
         var round = 0

@@ -70,8 +70,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// In a cache with a tier but no loader, a read can join the load of a `getOrLoad`. If that call is cancelled, the read must not report
-    /// a miss, because the key may have been written or moved to another peer in the meantime.
+    /// In a cache with a tier but no loader, a read can join the load that a `getOrLoad` has started. If the `getOrLoad` is cancelled, the
+    /// read must not report a miss. The key may have been written or moved to another peer in the meantime.
     @Test(arguments: [true, false]) func readThatSharesACancelledGetOrLoadDoesNotMiss(isOwner: Bool) async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             let cache = try #require(fixture.caches.first { $0.untyped.replicator.isServing($0.untyped.hash(1.keyBytes)) == isOwner })
