@@ -129,8 +129,8 @@ struct Arena: ~Copyable {
             guard pool.freeCount > 0 || recommit(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
         }
-        // A lock-free reader may still be reading the page's old contents. The fence ensures that a reader that sees the new contents also
-        // sees that the old contents were removed.
+        // A lock-free reader may still be reading the page's old contents. If that reader sees any of the new contents, the fence ensures
+        // that it also sees the removal of the old contents.
         atomicMemoryFence(ordering: .acquiringAndReleasing)
         return page
     }
@@ -165,7 +165,6 @@ struct Arena: ~Copyable {
         return first
     }
 
-    /// Recommits a unit that was previously returned to the system.
     private func recommit(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
         guard pool.decommitted != 0, budget.reserve(unitPages * Self.pageCharge) else { return false }
         guard source.recommit() else {
@@ -180,7 +179,7 @@ struct Arena: ~Copyable {
         return true
     }
 
-    /// Commits new pages up to the end of the current *extent*, the step in which the arena grows, or as many as the limit allows.
+    /// Commits more pages. The arena grows in steps called *extents*. This commits as much of the current extent as the limit allows.
     private func extend(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
         guard pool.decommitted == 0 else { return false }
         var pages = min(extentPages - pool.committed % extentPages, pagesMax - pool.committed)
@@ -201,7 +200,8 @@ struct Arena: ~Copyable {
         return true
     }
 
-    /// Decommits free units until the budget has room for `bytes` more, or no free unit is left. Pass 0 to get back within the limit.
+    /// Decommits free units until the budget has room for another `bytes`. It stops early if no free unit is left.
+    /// - Parameter bytes: Pass 0 to bring the total back within the limit.
     /// - Returns: The number of pages returned to the system.
     func trim(_ budget: borrowing ByteBudget, for bytes: Int = 0) -> Int {
         pool.withLock { pool in

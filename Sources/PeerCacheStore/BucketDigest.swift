@@ -5,7 +5,7 @@ package import PeerCacheCore
 /// Each entry's key hash, stamp and kind are hashed to 32 bits with XXH3, and the hashes in each group are XORed. Digests are computed on
 /// demand. A peer compares only a few dozen slots per second, so this is cheaper than updating the checksums on every write.
 package struct BucketDigest: Hashable, Sendable {
-    /// Stamps are grouped into time units of 2¹⁶ ms, or about 66 seconds. This many of the latest units each have their own checksum.
+    /// The number of recent time units that have a checksum of their own. A time unit covers 2¹⁶ ms of stamps, or about 66 seconds.
     package static let units = 8
 
     /// The time unit of the newest entry.

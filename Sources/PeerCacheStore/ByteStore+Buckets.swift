@@ -17,8 +17,9 @@ package struct BucketSummary: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// Returns whether two replicas have different entries in this bucket. Either replica may have evicted entries up to its watermark, so
-    /// only the time units after both watermarks are compared. Replicas that evict often therefore compare only recent writes.
+    /// Returns whether two replicas have different entries in this bucket. Older entries are ignored, because each replica may have evicted
+    /// any entry up to its own watermark. Only the time units after the higher watermark are compared, so replicas that evict often compare
+    /// only recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
         let local = digest.advanced(to: newest), others = other.digest.advanced(to: newest)
@@ -36,9 +37,9 @@ package struct BucketSummary: Hashable, Sendable {
 extension ByteStore {
     /// Visits a snapshot of a bucket's entries, including tombstones, in hash order. The lower half of each `KeyID`'s hash is zero.
     ///
-    /// Unless `withExpired` is set, entries past their TTL are skipped as if they had been dropped, and the returned watermark covers them.
+    /// Unless `withExpired` is set, entries past their TTL are skipped, and the returned watermark is at least as high as their stamps.
     /// - Parameters:
-    ///   - valueBytesMax: Called before each value. If the value is longer than the result, `body` receives `nil` instead of the bytes.
+    ///   - valueBytesMax: Returns the current size limit. If the next value is larger, `body` receives `nil` instead of the value's bytes.
     ///   - body: Receives the tags followed by the value (``EntryInfo/split(_:)``). It runs under the lock and must not call the store.
     ///   - cacheWatermark: Receives the watermark of each cache that is being transferred into the slot.
     /// - Returns: The bucket's eviction watermark, or `nil` if the store does not hold the slot.
@@ -85,18 +86,18 @@ extension ByteStore {
         }
     }
 
-    /// Returns the stamp below which this store may have invalidated a key of a versioned cache.
+    /// Returns an upper bound for the stamp with which this store may have invalidated a key of a versioned cache.
     ///
-    /// The eviction watermark alone could be too high, because merging replicas also raises it. So the result is capped at the cache's
-    /// latest invalidation.
+    /// An invalidation raises the eviction watermark, but so does merging data from other replicas. To keep the bound tight, this returns
+    /// the lower of the eviction watermark and the stamp of the cache's latest invalidation.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
         shard(of: id).pointee.withLock { min($0.evictionWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
-    /// Drops the entries of a bucket that another replica lacks and that are older than that replica's eviction watermark. Such an entry
-    /// may be stale, because the other replica may have stored a newer write of the key and then evicted it.
+    /// Drops the entries of a bucket that may be stale compared with another replica. An entry is dropped if the other replica lacks the
+    /// key and has a higher eviction watermark, because that replica may have stored a newer write of the key and then evicted it.
     /// - Parameters:
-    ///   - watermark: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if it is not authoritative for that cache.
+    ///   - watermark: Returns the other replica's watermark for a cache. Return ``Stamp/zero`` if that replica is not authoritative for it.
     ///   - others: The keys that the other replica has.
     package func dropStaleEntries(
         _ bucket: BucketIndex, now: Tick, except others: Set<OwnedKey> = [], below watermark: (CacheIndex) -> Stamp

@@ -17,8 +17,8 @@ extension ByteStore {
         }
     }
 
-    /// Marks a cache's values as reloadable from a data source. Reloadable values are evicted first, unless non-reloadable values take more
-    /// than half of the memory of all values. The first call for a cache takes O(entries).
+    /// Marks a cache's values as reloadable from a data source, so that they are evicted before other values. This preference ends if the
+    /// other values take more than half of the memory that all values use. The first call for each cache takes O(entries).
     /// - Throws: If there is no room for the additional eviction lists. The store is then unchanged.
     package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
         try reloadableCaches.withLock { (caches) throws(StoreError) in
@@ -52,7 +52,7 @@ extension ByteStore {
     /// takes over a slot or becomes a voter, so that no peer misses the clear.
     package func clearWatermark(_ cache: CacheIndex) -> Stamp { shared.caches.pointee.watermark(cache.value) }
 
-    /// Frees some memory for an allocation of `bytes` that cannot be evicted. Callers repeat this call until the allocation fits.
+    /// Frees some memory to make room for a permanent allocation of `bytes`. Callers repeat this call until the allocation fits.
     func makeRoom(forFixed bytes: Int) throws(StoreError) {
         if shared.arena.pointee.trim(shared.budget.pointee, for: bytes) > 0 { return }
         guard freePages(1, from: shared.ages.pointee.next(), except: nil) > 0 else {

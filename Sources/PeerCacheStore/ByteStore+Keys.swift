@@ -1,7 +1,7 @@
 package import PeerCacheCore
 
 extension ByteStore {
-    /// A listing ends at the next bucket boundary once it has examined this many entries or collected this many key bytes.
+    /// A listing stops at the next bucket boundary after it has examined `entriesMax` entries or collected `keyBytesMax` bytes of keys.
     private static let entriesMax = 16_384, keyBytesMax = 64 << 10
 
     /// Lists the keys of a cache that have values, starting at bucket `first`. Buckets are never split, so the limits may be exceeded.
@@ -35,7 +35,7 @@ extension ByteStore {
 }
 
 extension Shard {
-    /// Visits a cache's keys that have values, in no particular order. It starts at `hash` and stops at the end of that index block.
+    /// Visits a cache's readable keys in the index block that contains `hash`, in no particular order. Lower hashes are skipped.
     /// - Returns: The number of entries in the block, and the first hash after the block.
     fileprivate func keys(
         of cache: UInt16, from hash: UInt32, now: Tick, _ body: (UInt32, UnsafeRawBufferPointer) -> Void

@@ -4,10 +4,10 @@ internal import Synchronization
 extension ByteStore {
     /// The progress that ``sweep(now:bytesMax:)`` keeps between calls.
     struct SweepState: Sendable {
-        /// The next shard to evict from after the limit was lowered, or to collect tombstones from.
+        /// The shard that the sweep visits next, either to enforce a lowered limit or to collect tombstones.
         var nextShard = 0
-        /// A *pass* visits all shards to drop cleared entries. These are the values of ``ByteStore/clearCount`` when the current pass began
-        /// and when the last completed pass began.
+        /// A *pass* visits all shards to drop cleared entries. `clearCountAtPassStart` is the value of ``ByteStore/clearCount`` when the
+        /// current pass began. It is copied to `clearCountSwept` when the pass completes.
         var clearCountAtPassStart = 0
         var clearCountSwept = 0
         /// The shard that the current pass has reached. The pass is complete at ``ByteStore/shardCount``.
@@ -34,9 +34,9 @@ extension ByteStore {
         return dropped
     }
 
-    /// Performs background maintenance until about `bytesMax` bytes have been dropped or examined, and returns whether work remains.
-    /// In order, it resizes the eviction policy's tables, evicts down to a lowered limit, drops the oldest tombstones if they exceed 5 % of
-    /// the limit, and drops the entries of cleared caches.
+    /// Performs background maintenance until about `bytesMax` bytes have been dropped or examined, and returns whether work remains. First
+    /// it resizes the eviction policy's tables. If the limit was lowered, it then evicts the excess. Next it drops the oldest tombstones if
+    /// tombstones exceed 5 % of the limit. Finally it drops the entries of cleared caches.
     package func sweep(now: Tick, bytesMax: Int) -> Bool {
         sweepState.withLock { state in
             var bytesLeft = bytesMax
@@ -45,8 +45,8 @@ extension ByteStore {
         }
     }
 
-    /// Changes the memory limit. The new limit applies to allocations at once, and ``sweep(now:bytesMax:)`` frees any excess later. Lower
-    /// values are clamped to the store's minimum, which is 1 to 8 MiB depending on the initial limit, and at least 64 KiB per shard.
+    /// Changes the memory limit. The new limit applies to allocations immediately, and ``sweep(now:bytesMax:)`` frees any excess later. The
+    /// limit cannot go below the store's minimum, which is 1 to 8 MiB depending on the initial limit, and at least 64 KiB per shard.
     package func setLimit(_ bytes: Int) {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(minimumLimit, bytes))
@@ -99,7 +99,7 @@ extension ByteStore {
         return false
     }
 
-    /// Shrinks oversized frequency sketches, and grows sketches whose earlier allocation failed, evicting values if necessary.
+    /// Shrinks oversized frequency sketches, and retries growing the sketches that were refused memory. It evicts values to make room.
     private func resizePolicyTables(_ bytesLeft: inout Int) -> Bool {
         for number in 0..<shardCount {
             let memory = BudgetedMemory(shared)
@@ -109,15 +109,15 @@ extension ByteStore {
                 if isGranted { continue }
                 if shared.budget.pointee.isExceeded { break }  // Sketches will shrink as values are evicted.
                 guard freePages(1, from: number, except: nil) > 0 else { return false }
-                // Small sketches and removal cause tables are allocated on the heap, so free pages must go back to the system.
+                // Small sketches and removal cause tables live on the heap. Decommit the freed pages, so that the budget has room for them.
                 _ = shared.arena.pointee.trim(shared.budget.pointee, for: BudgetedMemory.heapCharge(LineTable.pieceBytes))
             }
         }
         return false
     }
 
-    /// Drops cleared entries in one pass over all shards after the latest clear. One pass is enough, because every write checks the cache's
-    /// watermark under its shard's lock, so no cleared entry can be inserted later.
+    /// Drops cleared entries. After each clear, one pass over all shards is enough, because no cleared entry can be inserted behind the
+    /// pass. Every write checks the cache's watermark under its shard's lock.
     private func dropCleared(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         let currentClearCount = clearCount.load(ordering: .acquiring)
         if state.clearCountAtPassStart != currentClearCount {  // Restart, because this pass may have skipped newly cleared entries.

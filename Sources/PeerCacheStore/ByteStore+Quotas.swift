@@ -48,7 +48,7 @@ extension ByteStore {
         }
     }
 
-    /// Evicts from one shard after another until a cache is within its quota. A write needs this if its own shard could not free enough.
+    /// Evicts from each shard in turn until a cache is within its quota. This is needed if a write could not free enough in its own shard.
     func enforceQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
@@ -57,7 +57,6 @@ extension ByteStore {
         }
     }
 
-    /// Returns the number of bytes by which a cache exceeds its quota, or `nil` if it does not.
     private func excess(_ cache: UInt16) -> Int? {
         guard let quota = shared.caches.pointee.state(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0 else { return nil }
         let excess = shared.caches.pointee.valueBytes(cache) - quota

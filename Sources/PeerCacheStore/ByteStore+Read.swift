@@ -2,9 +2,9 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// The maximum size of a key and value that are read without the shard's lock. They are copied to the reader's stack.
+    /// The largest combined size of a key and its value that can be read without the shard's lock. Such a read copies both to the stack.
     static let optimisticReadBytesMax = 1024
-    /// Longer values are copied in steps, and the lock is released between the steps.
+    /// Values above this size are copied in steps, and the lock is released between the steps.
     private static let stepBytes = 64 << 10
     private static let attempts = 3
 
@@ -58,11 +58,11 @@ extension ByteStore {
         return .miss
     }
 
-    /// Copies a value in steps, and returns `false` if it was replaced. Comparing `info` is enough, because stamps are unique.
+    /// Copies a value in steps. Returns `false` if the value was replaced meanwhile. Stamps are unique, so any write changes `info`.
     private func copyInSteps(
         _ id: KeyID, _ key: UnsafeRawBufferPointer, _ info: EntryInfo, _ part: Range<Int>, to start: UnsafeMutableRawPointer
     ) -> Bool {
-        // Each step walks the value's chunks from the start. Use at most 16 steps, so that the total is only about eight full walks.
+        // Each step walks the value's chain of chunks from the start. With at most 16 steps, that costs about eight full walks in total.
         let step = max(Self.stepBytes, part.count / 16)
         var position = part.lowerBound
         while position < part.upperBound {
@@ -87,8 +87,8 @@ extension ByteStore {
     /// This hot path is not generic, so that a hit is as fast as ``copy(_:_:into:now:withTags:)``. A generic result makes it five times
     /// slower, because Swift 6.3.1 does not specialise the method even if it is inlinable.
     /// - Parameters:
-    ///   - limit: If a value exceeds both this limit and about 1,000 bytes, `body` receives only its metadata, because copying it may take
-    ///     milliseconds.
+    ///   - limit: The size of the largest value to copy, because a copy may take milliseconds. If the value is larger, `body` receives only
+    ///     the metadata. Values of up to about 1,000 bytes are exempt.
     ///   - withTags: Whether `body` also receives the tags. Use ``EntryInfo/split(_:)`` to separate them from the value.
     /// - Returns: `false` if the key is missing, removed, expired or cleared. `body` is not called then.
     @discardableResult

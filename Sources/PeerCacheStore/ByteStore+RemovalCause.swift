@@ -50,7 +50,7 @@ extension Shard {
         return order.removalCauses.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { RemovalRecord(cause: $0.cause, at: $0.at) }
     }
 
-    /// Returns why reads miss this entry. Returns `nil` if the entry is readable, or records that the loader found no value.
+    /// Returns the reason why reading this entry is a miss. Returns `nil` for a readable value and for a cached "not found" result.
     func causeIfUnreadable(_ entry: EntryRef, now: Tick) -> RemovalCause? {
         if entry.state.isTombstone { return .removed }
         if entry.isAbsence { return nil }
@@ -58,7 +58,7 @@ extension Shard {
         return entry.isExpired(at: now) ? .expired : nil
     }
 
-    /// Returns the cause to record when the entry is dropped, or `nil` if the entry records that the loader found no value.
+    /// Returns the removal cause to record for an entry that is being dropped. Returns `nil` for a cached "not found" result.
     func cause(of entry: EntryRef, _ reason: DropReason) -> RemovalCause? {
         if let cause = causeIfUnreadable(entry, now: now) { return cause }
         if entry.isAbsence { return nil }

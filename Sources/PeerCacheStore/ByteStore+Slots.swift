@@ -11,8 +11,8 @@ extension ByteStore {
         for number in 0..<shardCount { lockedShards[number].withLock { $0.slots.adoptAllSlots() } }
     }
 
-    /// Prepares a slot to receive these caches' entries from another peer, in O(caches). The slot becomes writable, and its watermarks are
-    /// ignored for these caches until ``endTransfer(_:where:)`` or ``release(_:where:)`` is called. See ``TransferWatermarks``.
+    /// Prepares a slot to receive entries of `caches` from another peer, in O(caches). The slot becomes writable. These caches then use
+    /// ``TransferWatermarks`` instead of the slot's watermarks, until ``endTransfer(_:where:)`` or ``release(_:where:)`` is called.
     package func beginTransfer(_ slot: Slot, _ caches: [CacheIndex]) {
         shard(ofSlot: slot.index)?.pointee.withLock { shard in
             shard.slots.adopt(slot.index)
@@ -20,7 +20,7 @@ extension ByteStore {
         }
     }
 
-    /// Ends the transfer of the matching caches, so that the slot's watermarks apply to them from now on.
+    /// Ends the transfer of the matching caches into a slot. From now on, those caches use the slot's own watermarks again.
     package func endTransfer(_ slot: Slot, where isSettled: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.transferWatermarks.end(slot.index) { isSettled(CacheIndex($0)) } }
     }
@@ -30,13 +30,13 @@ extension ByteStore {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.releaseSlot(slot.index) }
     }
 
-    /// Removes the matching caches' entries from a slot that is still stored for other caches. Watermarks are not raised, because this peer
-    /// no longer serves those entries. This takes O(entries in the slot), without releasing the shard's lock.
+    /// Removes the matching caches' entries from a slot, but keeps the slot and the other caches' entries. Watermarks are not raised,
+    /// because this peer no longer serves the removed entries. This takes O(entries in the slot), without releasing the shard's lock.
     package func release(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.discardEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
     }
 
-    /// Returns whether the slot has been adopted and not released since, in O(1).
+    /// Returns whether the store currently holds the slot, in O(1).
     package func isStored(_ slot: Slot) -> Bool {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.slots.isStored(slot.index) } ?? false
     }
@@ -49,7 +49,7 @@ extension ByteStore {
 
     /// Raises a bucket's eviction watermark in O(1), without dropping any entries. It has no effect if the watermark is already as high or
     /// the slot is not stored. In stores below 8 MiB, neighbouring buckets of the slot share the watermark.
-    /// - Parameter cacheWatermark: Returns the watermark of each cache. If it is `nil`, `stamp` applies to all caches.
+    /// - Parameter cacheWatermark: Returns the stamp to which a cache's own watermark is raised. By default, that stamp is `stamp`.
     package func raiseWatermark(of bucket: BucketIndex, to stamp: Stamp, cacheWatermark: ((CacheIndex) -> Stamp)? = nil) {
         shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
             shard.slots.raiseWatermark(bucket, to: stamp)
@@ -58,7 +58,7 @@ extension ByteStore {
         }
     }
 
-    /// Raises the watermarks as if an entry of the key with this stamp had been dropped.
+    /// Raises the watermarks as if the store had dropped an entry with this key and stamp.
     package func raiseWatermark(for id: KeyID, to stamp: Stamp) {
         shard(of: id).pointee.withLock { $0.raiseWatermark(hash: UInt32(id.hash >> 32), to: stamp, of: id.cache.value) }
     }

@@ -8,14 +8,16 @@ extension ByteStore {
 
     package var tagLog: TagRemovalLog { shared.tags.pointee }
 
-    /// Removes every value that has a record's tag and is not newer than that record. The values are misses as soon as this returns.
+    /// Applies tag removals. Each record removes the values that have the record's tag, except values written after the record's clock. The
+    /// removed values are misses as soon as this method returns.
     ///
     /// This normally takes constant time per record. If the log fills up faster than ``sweepRemovedTags(workMax:)`` can make room, this
     /// method first finishes the sweep on the calling thread.
     package func removeTags(_ records: some Sequence<TagRemovalRecord>, in cache: CacheIndex) {
         let log = tagLog
         for record in records where record.clock > 0 {
-            // A full log makes this loop sweep the store. Unlock after each step, so that other removals can still update existing records.
+            // If the log is full, this loop sweeps the store in steps. It releases the lock between steps, so that other removals can still
+            // update existing records.
             var isInserted = false
             while !isInserted {
                 log.maintenance.withLock { maintenance in
@@ -26,8 +28,8 @@ extension ByteStore {
         }
     }
 
-    /// Drops all tagged values of a cache up to `clock`, in O(entries in the store). This is the fallback for a peer that has missed tag
-    /// removals and cannot fetch them, because their records have been discarded.
+    /// Drops all tagged values of a cache up to `clock`, in O(entries in the store). A peer falls back on this if it has missed some tag
+    /// removals, and cannot fetch them because the other peers have discarded the records.
     package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
         if tagLog.hasDroppedAll(in: cache, through: clock) { return }
         defer { tagLog.recordDroppedAll(in: cache, through: clock) }
@@ -45,14 +47,13 @@ extension ByteStore {
         }
     }
 
-    /// Returns the tags of a stored value.
     package func tags(_ id: KeyID, _ key: RawSpan) -> ValueTags {
         withShard(of: id, key) { shard, key in shard.storedEntry(id, key).flatMap { shard.withTags($0) { ValueTags($0) } } ?? .empty }
     }
 
     // MARK: Memory of the log
 
-    /// Takes one step towards making room in a full tag log. If the log's current generation can double within `limit / 64` bytes, it does.
+    /// Takes one step towards making room in a full tag log. The log's current generation is doubled if it then fits in `limit / 64` bytes.
     /// Otherwise each call sweeps one more part of the store, and the call that completes the sweep starts a new generation.
     private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
         let log = tagLog, slotCount = log.slotCount
@@ -99,10 +100,11 @@ extension Shard {
         return withTags(entry) { log.isRemoved($0, in: CacheIndex(entry.cache), clock: entry.clock) }
     }
 
-    /// Whether a value must be discarded because it arrives after one of its tags was removed.
+    /// Whether an incoming value must be discarded because one of its tags has already been removed.
     ///
-    /// Discarding a value raises the bucket's eviction watermark, which would reject older values of other keys that are still being
-    /// transferred. So a written or transferred value is stored anyway if a later sweep is sure to drop it. Until then, reads miss it.
+    /// Discarding is avoided where possible, because it raises the bucket's eviction watermark. A higher watermark could reject other keys
+    /// that are still being transferred. So a written or transferred value is stored despite its removed tag if a later sweep is sure to
+    /// drop the value. Reads treat the value as a miss in the meantime.
     @inline(never)
     func mustDiscardForRemovedTag(_ request: WriteRequest, _ stamp: Stamp) -> Bool {
         let log = shared.tags.pointee
@@ -116,8 +118,8 @@ extension Shard {
         return body(UnsafeRawBufferPointer(start: end, count: end == nil ? 0 : Int(entry.tagCount) * ValueTags.tagBytes))
     }
 
-    /// Returns the stamp that a new write of the key must exceed. If a tag removed the value, the result is higher than the value's stamp.
-    /// An update that read the value before the removal can then tell that the key has changed.
+    /// Returns the stamp that a new write of the key must exceed. If one of the value's tags was removed, the result is higher than the
+    /// value's own stamp. That lets an update detect a tag removal that happened after the update read the value.
     func latestKnownStamp(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> Stamp {
         let handle = find(id, key)
         guard handle != 0 else { return watermark(id) }

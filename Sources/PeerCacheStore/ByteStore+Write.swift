@@ -5,7 +5,7 @@ extension ByteStore {
     /// The maximum number of attempts to make room before a write is discarded. A few are enough, unless other writers keep taking the
     /// memory that was freed.
     private static let roundsMax = 4096
-    /// During its first attempts, up to this many, a writer evicts from another shard if that shard has much older values than its own.
+    /// The number of initial attempts in which a writer prefers to evict from another shard, if that shard has much older values.
     private static let donorRoundsMax = 4
 
     /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.discarded`. That happens if
@@ -109,7 +109,7 @@ extension ByteStore {
                 return (result, stamp)
             case .retry: break
             case .blocked(let donor):
-                // No lock is held here. If no other shard can free a page, the next attempt is the last one.
+                // No lock is held here. If no other shard can free a page, allow only one more attempt.
                 if freePages(1, from: donor, except: ownShard) == 0, !mayChooseDonor { rounds = Self.roundsMax }
             }
         }

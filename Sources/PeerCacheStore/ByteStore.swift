@@ -118,11 +118,11 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         key.withUnsafeBytes { key in shard(of: id).pointee.withLock { body(&$0, key) } }
     }
 
-    /// Returns the metadata of a key's entry, even a tombstone or an expired entry. Returns `nil` if the entry was cleared. This does not
-    /// affect the eviction order.
+    /// Returns the metadata of a key's entry, even if the entry is a tombstone or has expired. Returns `nil` if the entry was cleared. This
+    /// does not affect the eviction order.
     package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.storedEntry(id, $1)?.info } }
 
-    /// Returns the stamp that a new write of the key must exceed, which is normally the stamp of the key's entry. Without an entry, it is
-    /// the higher of the bucket's and the cache's watermarks. If a tag removed the value, it is higher than the value's stamp.
+    /// Returns the stamp that a new write of the key must exceed. This is normally the stamp of the key's entry, but it is higher if one of
+    /// the value's tags was removed. If the key has no entry, it is the bucket's or the cache's watermark, whichever is higher.
     package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.latestKnownStamp(id, $1) } }
 }

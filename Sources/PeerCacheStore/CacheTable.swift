@@ -3,8 +3,8 @@ internal import Synchronization
 
 /// The state of one cache that all shards share: its settings, and its *watermark*, the stamp up to which the cache has been cleared.
 struct CacheState: ~Copyable {
-    /// The clock part of the watermark. It only decreases when the peer's clock moves backwards. The origin part does not fit into this
-    /// word, so it is kept under the table's lock. The origin is only needed when a stamp has exactly this clock.
+    /// The clock part of the watermark's stamp. It decreases only if the peer's clock moves backwards. The stamp's origin part does not fit
+    /// into this word, so it is kept under the table's lock. The origin is only needed to compare two stamps whose clocks are equal.
     let watermarkClock = Atomic<UInt64>(0)
     /// The quota in bytes, or 0 if the cache has none.
     let quota = Atomic<Int>(0)
@@ -49,8 +49,8 @@ struct CacheCounts: ~Copyable {
     }
 }
 
-/// The registry of a store's caches, by index and by name. Each page of the table holds the ``CacheState`` of 16 caches, followed by their
-/// usage counters in separate cache lines for each shard. Pages never move, so reading a state takes no lock.
+/// The registry of a store's caches, by index and by name. Each page of the table covers 16 caches. It holds each cache's ``CacheState``,
+/// followed by the usage counters. Each shard's counters are in separate cache lines. Pages never move, so reading a state takes no lock.
 struct CacheTable: ~Copyable {
     static let cachesMax = 4096
     static let nameBytesMax = 128

@@ -1,12 +1,12 @@
 package import PeerCacheCore
 
-/// The highest stamp that each primary-backup cache has dropped in one shard (`Protocol.md, "Isolation of caches"`).
+/// For each primary-backup cache, the highest stamp that one shard has dropped from that cache (`Protocol.md, "Isolation of caches"`).
 ///
-/// All caches share a bucket's eviction watermark, because 131,072 watermarks per cache would take too much memory. With only that shared
-/// watermark, an expiry in one cache would reject older entries of other caches. So the shared watermark is capped at the stamp recorded
-/// here, and an entry is rejected only if its own cache has dropped a newer entry.
+/// All caches share a bucket's eviction watermark, because 131,072 watermarks per cache would take too much memory. On its own, the shared
+/// watermark would let an expiry in one cache reject other caches' entries. So the store rejects an entry only if it is older than both the
+/// shared watermark and the stamp recorded here for the entry's cache.
 struct CacheWatermarks: Sendable {
-    /// The highest dropped stamps, by cache index. For a cache with `nil`, the bucket's watermark is not capped.
+    /// The highest dropped stamp of each cache, by cache index. `nil` means that the cache uses only the bucket's shared watermark.
     private var stamps: [Stamp?] = []
 
     subscript(cache: UInt16) -> Stamp? { Int(cache) < stamps.count ? stamps[Int(cache)] : nil }
@@ -24,7 +24,7 @@ struct CacheWatermarks: Sendable {
         for cache in stamps.indices where stamps[cache] != nil { raise(UInt16(cache), to: stamp(UInt16(cache))) }
     }
 
-    /// Raises each cache's watermark to its watermark in `other`.
+    /// Merges `other` into this value by keeping the higher watermark for each cache.
     mutating func formUnion(_ other: Self) {
         if stamps.isEmpty { self = other } else { raiseAll { other[$0] ?? .zero } }
     }
@@ -36,7 +36,7 @@ struct CacheWatermarks: Sendable {
 
 extension ByteStore {
     /// Sets whether a cache has its own eviction watermark. Call this before the cache stores anything. Strict caches must use the shared
-    /// watermark, because a voter also answers requests for strict caches that it has not registered.
+    /// watermark. A voter also votes on strict caches that it has not registered, and it records those writes only in the shared watermark.
     package func setWatermarkIsolated(_ isIsolated: Bool, _ cache: CacheIndex) {
         for number in 0..<shardCount { lockedShards[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
     }

@@ -6,7 +6,7 @@ package import PeerCacheCore
 /// The other bytes are accessed atomically too, because a reader with a stale handle may read any part of the header.
 struct EntryRef {
     static let bytes = 48
-    /// The length of the prefix that lock-free readers read.
+    /// Lock-free readers read only this many bytes from the start of the header.
     static let readableBytes = 32
 
     //  0 hash UInt32 (the upper half), chunk UInt32 (offset / 8, or 0 if the entry is free)
@@ -155,8 +155,8 @@ package struct EntryMemory: @unchecked Sendable {  // This is only an address. I
 
 /// Computes when an entry expires.
 package enum Lifetime {
-    /// The longest lifetime, about 4.3 years. It is 18 hours less than `Tick.horizon`, the furthest that two ticks can be apart and still
-    /// be compared. The margin keeps an expiry from wrapping around if the clock steps back.
+    /// The longest lifetime, about 4.3 years. Two ticks can only be compared if they are at most `Tick.horizon` apart. This limit is 18
+    /// hours shorter than that, so that an expiry does not wrap around if the clock steps back.
     static let ticksMax = Int64(Tick.horizon) - (1 << 20)
 
     /// Returns `stampTime + ttl + staleWindow`, rounded down to a 64 ms tick so that all replicas agree. The result is at most ``ticksMax``
@@ -168,7 +168,7 @@ package enum Lifetime {
         let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1000)
         let (milliseconds, overflowed) = scaled.addingReportingOverflow(attoseconds / 1_000_000_000_000_000)
         let lifetime = overflow || overflowed ? UInt64(Int64.max) : UInt64(max(0, milliseconds))
-        // The sum of a 48-bit and a 63-bit number fits in 64 bits. After the shift it fits in 58, so the next line cannot overflow.
+        // This cannot overflow. The stamp's time has 48 bits and the lifetime has 63, so the sum fits in 64 bits, or 58 after the shift.
         let ticks = Int64((stamp.milliseconds + lifetime) >> 6) - Int64(stamp.milliseconds >> 6)
         let left = Int64(now.distance(to: Tick(milliseconds: stamp.milliseconds))) + ticks + Int64(staleWindow)
         guard left > 0 else { return nil }

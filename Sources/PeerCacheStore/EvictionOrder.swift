@@ -2,8 +2,9 @@ internal import PeerCacheCore
 
 /// Decides which value of a shard is evicted next, and tracks how old the oldest value is and why values were removed.
 ///
-/// Caches share one set of eviction lists, but each cache with a quota has its own set. Once any cache is marked as reloadable, the values
-/// of non-reloadable caches also move to a separate set, so that they can be evicted last (`Protocol.md, "Isolation of caches"`).
+/// Values are kept in *sets* of eviction lists. By default, all caches share one set. A cache with a quota has its own set. If any cache is
+/// marked as reloadable, the non-reloadable caches move to a separate shared set, so that their values can be evicted last.
+/// See `Protocol.md, "Isolation of caches"`.
 struct EvictionOrder: ~Copyable {
     /// The size of the table that records the start time of each of the 256 eras of the ``EraClock``.
     static let tableBytes = 256 * MemoryLayout<UInt32>.stride
@@ -16,7 +17,7 @@ struct EvictionOrder: ~Copyable {
     /// The sets of eviction lists. The shared set comes first, followed by one set for each element of ``setCaches``.
     private var sets: UnsafeMutablePointer<EvictionPolicy>
     private var setCaches: [UInt16] = []
-    /// This special cache index in ``setCaches`` stands for the set that all non-reloadable caches share, unless they have a quota.
+    /// A special cache index in ``setCaches``. It stands for the set that is shared by all non-reloadable caches without a quota.
     private static let nonReloadable = UInt16.max
     /// Whether each cache is reloadable, by cache index. The array is empty until the first cache is marked as reloadable.
     private var reloadable: [Bool] = []
@@ -92,7 +93,8 @@ struct EvictionOrder: ~Copyable {
             : victimOfSets(incoming: incoming, sparing: spared, entries)
     }
 
-    /// Chooses a victim from the set that has the least recently used value. A quota reserves no memory, so it does not protect a set.
+    /// Chooses a victim from the set that has the least recently used value. That set may belong to a cache that is below its quota,
+    /// because a quota reserves no memory.
     private mutating func victimOfSets(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         let first = oldestSet(entries)
         for step in 0..<setCount {
@@ -129,7 +131,7 @@ struct EvictionOrder: ~Copyable {
     }
 
     /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
-    /// this time. The ``EraClock`` wraps around, so a value appears too young after `16 * n` inserts into a shard of `n` entries.
+    /// this time. In a shard of `n` entries, the ``EraClock`` wraps around after `16 * n` inserts, and older values then appear too young.
     @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
         let oldest = setCaches.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
@@ -145,7 +147,7 @@ struct EvictionOrder: ~Copyable {
         setCaches.isEmpty ? 0 : setCaches.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
     }
 
-    /// Returns the position of the set that holds a cache's values if the cache has no quota.
+    /// Returns the position of the shared set that a cache uses while it has no quota.
     private func sharedPosition(of cache: UInt16) -> Int {
         isReloadable(cache) ? 0 : (setCaches.firstIndex(of: Self.nonReloadable) ?? -1) + 1
     }
@@ -180,7 +182,7 @@ struct EvictionOrder: ~Copyable {
         }
     }
 
-    /// Removes a cache's own list set. Its values become the newest of the shared lists.
+    /// Removes a cache's own set of lists. The cache's values move to the shared lists, where they count as the most recently used.
     mutating func removeSet(of cache: UInt16, _ memory: BudgetedMemory, _ entries: EntryMemory) {
         guard let owner = setCaches.firstIndex(of: cache) else { return }
         let (position, last) = (owner + 1, setCount - 1)
@@ -195,7 +197,7 @@ struct EvictionOrder: ~Copyable {
 
     func hasSet(of cache: UInt16) -> Bool { setCaches.contains(cache) }
 
-    /// The bytes charged for each additional list set.
+    /// The bytes charged for each additional set of lists.
     static let setCharge = MallocSize.charge(MemoryLayout<EvictionPolicy>.stride)
 
     // MARK: Reloadable values

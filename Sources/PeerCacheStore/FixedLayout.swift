@@ -17,8 +17,8 @@ struct FixedLayout {
     init(limit: Int, shards: Int) {
         self.shards = shards
         watermarksPerSlot = min(BucketIndex.perSlot, ByteStore.powerOfTwo(atMost: limit >> 20))
-        // Keep the number of roots low, so that they stay in the CPU cache and a small store's index blocks are well filled. Larger stores
-        // extend the index with directories.
+        // Use few roots, so that the roots stay in the CPU cache, and so that the index blocks are well filled even in a small store.
+        // Larger stores extend the index with directories.
         roots = max(shards, min(1024, max(128, ByteStore.powerOfTwo(atMost: limit >> 13))))
         slotBytes = SlotTable.tableBytes(slots: Slot.count / shards, watermarksPerSlot: watermarksPerSlot)
         seqLockOffset = (roots * 4 + 127) & ~127

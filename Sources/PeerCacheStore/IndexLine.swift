@@ -29,7 +29,7 @@ struct IndexLine {
 
     func setHandle(_ position: Int, _ handle: UInt32) { RelaxedAtomics.store32(address + 16 + position &* 4, handle) }
 
-    /// Sets the top bit of exactly those bytes that are zero in `word`.
+    /// Returns a mask in which the top bit of each byte is set if, and only if, that byte of `word` is zero.
     @inline(__always)
     private static func zeros(_ word: UInt64) -> UInt64 {
         let low = ~(ones &<< 7)

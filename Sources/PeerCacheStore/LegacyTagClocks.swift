@@ -16,10 +16,10 @@ package struct LegacyTagRemoval: Hashable, Sendable {
     package init(position: UInt16, clock: UInt64) { (self.position, self.clock) = (position, clock) }
 }
 
-/// Records the tag removals of older peers (commit a5176cb) in a Bloom filter of clocks that all caches share. Each tag maps to four
-/// clocks. A value counts as removed if, for any of its tags, all four clocks are at or above the value's stamp.
+/// Records the tag removals of older peers (commit a5176cb) in a Bloom filter that all caches share. The filter holds clocks instead of
+/// bits, and removing a tag raises four of them. A value counts as removed if all four clocks of one of its tags have reached its stamp.
 ///
-/// The filter has false positives, so only removals from older peers are added. Values written after those peers have left are unaffected.
+/// The filter has false positives, so it records only removals from older peers. It cannot affect values written after those peers left.
 struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer and all clocks are atomic.
     /// The number of clocks, which must be a power of two.
     static let count = 16_384

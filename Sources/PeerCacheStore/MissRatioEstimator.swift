@@ -19,8 +19,8 @@ package struct MissRatioEstimate: Hashable, Sendable {
 /// current and double the memory, each scaled down by the sampling rate. Unlike in the papers, only the differences between the models are
 /// used. Very hot keys hit in all three models, so it does not matter whether they are sampled.
 struct MissRatioEstimator: ~Copyable {
-    /// Initially one key in 16 is sampled. Sampling more would slow reads down, and sampling fewer would be inaccurate in a store with only
-    /// a few thousand entries.
+    /// Initially, one key in 16 is sampled. A higher rate would slow reads down. A lower rate would be inaccurate in a store with only a
+    /// few thousand entries.
     private static let initialSamplingInterval: UInt32 = 16
     /// According to the SHARDS paper, a sample of this many keys keeps the error within 1 %. The sample also fits into the CPU cache.
     private static let keysMax = 8191
@@ -28,7 +28,7 @@ struct MissRatioEstimator: ~Copyable {
     private static let sketchBytes = 2048, sketchBytesPerKey = 24
     private static let keyBytes = SampledKeys.keyBytes + sketchBytesPerKey
 
-    /// Returns the sample size that takes at most 0.5 % of the store's limit.
+    /// Returns the number of keys to sample, so that the sample takes at most 0.5 % of the store's limit.
     private static func keys(limit: Int) -> Int { min(keysMax, max(7, (limit / 200 - sketchBytes) / keyBytes - 1)) }
 
     private let threshold: Atomic<UInt32>
@@ -76,7 +76,7 @@ struct MissRatioEstimator: ~Copyable {
     func estimate(_ room: ModelCapacities) -> MissRatioEstimate {
         models.withLock { models in
             models.capacities = room
-            // Writes only ever reduce the sampling rate. If the store has since lost so many keys that the sample is too small, start over.
+            // Writes can lower the sampling rate, but never raise it. So restart at the initial rate if too few sampled keys are left.
             if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.initialSamplingInterval {
                 models.retain(below: 0)
                 threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
@@ -149,7 +149,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     // MARK: Events
 
-    /// - Parameter samplingThreshold: `f * UInt32.max`, where `f` is the fraction of all keys that is sampled.
+    /// - Parameter samplingThreshold: Keys with a lower hash are sampled, so the sampling rate is `samplingThreshold / UInt32.max`.
     mutating func read(_ hash: UInt32, _ samplingThreshold: UInt32, now: Tick) {
         let handle = find(hash)
         guard handle != 0 else { return }
@@ -199,7 +199,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         }
     }
 
-    /// Inserts a key into a model. An entry larger than the model's scaled-down capacity is inserted too, because the real store has room.
+    /// Inserts a key into a model, even if the entry exceeds the model's scaled-down capacity, because it would fit in the real store.
     private mutating func insert(_ handle: UInt32, into model: Int, _ samplingThreshold: UInt32, explicit: Bool) {
         let entries = entries(model), cost = entries.cost(handle)
         let costMax = Int(Double(capacities[model]) * Double(samplingThreshold) / Double(UInt32.max))

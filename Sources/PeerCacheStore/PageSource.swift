@@ -64,14 +64,14 @@ package final class PageSource: Sendable {
     /// Returns whether a decommitted range may be reused. No system call is needed, because the pages are faulted in on first access.
     func recommit() -> Bool { !shouldFail() }
 
-    /// Disables huge pages for a 2 MiB extent, so that the system does not refill the holes that ``decommit(_:_:)`` leaves in it.
+    /// Disables huge pages for a 2 MiB extent. Otherwise the system could bring back the pages that ``decommit(_:_:)`` has released.
     func forbidHugePages(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
         #if os(Linux)
         madvise(start, bytes, MADV_NOHUGEPAGE)
         #endif
     }
 
-    /// Returns a range's memory to the system, but keeps it readable. The range must start at a system page, and its end is rounded up.
+    /// Returns a range's memory to the system, but keeps the range readable. `start` must be page-aligned, and `bytes` is rounded up.
     func decommit(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
         guard isPageStart(start) else { return }
         let bytes = (bytes + pageBytes - 1) & ~(pageBytes - 1)

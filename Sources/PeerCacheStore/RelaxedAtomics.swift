@@ -41,8 +41,8 @@ struct WordWriter {
     /// The number of bytes buffered in `word`, which is at most 7.
     private var filled: Int
 
-    /// Starts writing at `target`, which must be aligned to 8 bytes. The output begins with the lowest `headBytes` bytes of `head`, at most
-    /// 7. The other bytes of `head` must be zero.
+    /// Starts writing at `target`, which must be aligned to 8 bytes. The lowest `headBytes` bytes of `head` are written first. `headBytes`
+    /// must be at most 7, and the other bytes of `head` must be zero.
     @inline(__always)
     init(_ target: UnsafeMutableRawPointer, head: UInt64, headBytes: Int) {
         self.target = target

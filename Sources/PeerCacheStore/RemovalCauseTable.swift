@@ -43,7 +43,7 @@ struct RemovalCauseTable: ~Copyable {
     /// Returns the latest recorded cause for a hash, if any. The time is estimated from the record's position. This reads one cache line.
     func last(_ hash: UInt32) -> (cause: RemovalCause, at: Tick)? {
         guard table.lines > 0 else { return nil }
-        // Do not wrap the cursor to zero here. If the last cell was just written, the code below must still see it as part of this lap.
+        // Do not wrap the cursor to zero here. If the ring's last cell was just written, the code below would mistake it for an old cell.
         let line = table.line(hash), tag = Self.tag(hash), cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
         for age in 1...Self.cellsPerLine {
             let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, position)
@@ -64,8 +64,8 @@ struct RemovalCauseTable: ~Copyable {
 
     mutating func resetSizeEstimate() { entriesMax = 0 }
 
-    /// The target number of lines, which gives one byte per entry and at least 512 bytes. This is rounded down to compensate for
-    /// `LineTable`, which rounds small tables up to a multiple of 8 lines, and adds up to 64 lines to tables of more than 256.
+    /// The target number of lines, which gives one byte per entry and at least 512 bytes. `LineTable` rounds sizes up, so this rounds down
+    /// to compensate. Up to 256 lines, `LineTable` rounds to a multiple of 8. Above that, it adds up to 64 lines.
     private var lines: Int {
         let lines = entriesMax / LineTable.lineBytes
         return entriesMax == 0 ? 0 : lines <= 256 ? max(8, lines / 8 * 8) : max(256, lines - 64)
@@ -81,7 +81,7 @@ struct RemovalCauseTable: ~Copyable {
 
     // MARK: Cells
 
-    /// Returns 13 bits that are independent of the hash's lowest bits, which select the line.
+    /// Returns the 13 hash bits that a record stores. They are independent of the hash's lowest bits, because those bits select the line.
     @inline(__always)
     private static func tag(_ hash: UInt32) -> UInt32 { ((hash ^ hash >> 15) &* 0x9E37_79B1) >> 19 }
 

@@ -21,7 +21,7 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     func write(_ body: () -> Void) {
         let number = sequence.pointee.load(ordering: .relaxed)
         sequence.pointee.store(number &+ 1, ordering: .relaxed)
-        // The fence ensures that a reader that sees any part of the change also sees the odd number.
+        // If a reader sees any part of the change, this fence ensures that the reader also sees the odd sequence number.
         atomicMemoryFence(ordering: .releasing)
         body()
         sequence.pointee.store(number &+ 2, ordering: .releasing)

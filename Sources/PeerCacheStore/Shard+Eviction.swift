@@ -73,7 +73,7 @@ extension Shard {
 
     private func hasVictim(sparing spared: UInt32) -> Bool { counts.entries > (spared == 0 ? 0 : 1) }
 
-    /// Evicts and compacts until `pages` pages have been returned to the pool, or `dropsMax` entries have been dropped.
+    /// Evicts and compacts until `pages` pages have been returned to the pool. It stops early after dropping `dropsMax` entries.
     mutating func freePages(_ pages: Int, dropsMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         let before = slab.pageCount

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
 extension Shard {
-    /// Visits a bucket's entries in hash order. Expired and cleared entries are dropped, and the returned eviction watermark covers them.
+    /// Visits a bucket's entries in hash order, and returns its eviction watermark. Expired and cleared entries are dropped first.
     /// - Parameter body: Receives the tags followed by the value (``EntryInfo/split(_:)``), or `nil` if they exceed `valueBytesMax()`.
     /// - Complexity: O(entries in the bucket and its neighbours in the index).
     mutating func bucket(

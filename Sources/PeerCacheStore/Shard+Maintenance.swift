@@ -31,8 +31,8 @@ extension Shard {
     /// Starts a new pass of ``dropCleared(scanMax:bytesMax:)``.
     mutating func startClearing() { clearingHash = index.hashes.lowerBound }
 
-    /// Drops cleared entries, one index block at a time, resuming where the last call stopped. It is safe to miss entries that are inserted
-    /// during the pass, because their writes were already checked against the clears that started the pass.
+    /// Drops cleared entries, one index block at a time, resuming where the last call stopped. The pass may skip entries that are inserted
+    /// while it runs. That is safe, because a write is rejected if it is older than a clear that happened before the pass began.
     mutating func dropCleared(scanMax: Int, bytesMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         while clearingHash < index.hashes.upperBound, slice.examined < scanMax, slice.bytes < bytesMax {

@@ -49,14 +49,14 @@ extension Shard {
 
         guard let writeStamp = stamp ?? makeStamp(stampToExceed(request, found)) else { return .done(.aborted, .zero) }
         if stamp == nil, let rejected = rejection(request, writeStamp, found, isNewStamp: true) { return .done(rejected, writeStamp) }
-        // In a versioned cache, any versioned write would replace a tombstone that has no source version. So drop the entry and raise the
-        // eviction watermark instead, which rejects writes with older stamps.
+        // In a versioned cache, a tombstone without a source version would be useless, because any versioned write could replace it. So
+        // drop the entry and raise the eviction watermark instead. The watermark rejects writes with older stamps.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
             lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, writeStamp)
             return discard(request, writeStamp, found)
         }
         if !request.tags.isEmpty, mustDiscardForRemovedTag(request, writeStamp) {
-            // One of the value's tags was already removed, so treat the value as if it had been stored and then removed by that tag.
+            // One of the value's tags has already been removed. Act as if the value had been stored just before that tag removal.
             _ = discard(request, writeStamp.successor, found)
             return .done(request.isExplicit ? .stored : .discarded, writeStamp)
         }
@@ -105,7 +105,7 @@ extension Shard {
         }
     }
 
-    /// Handles a write that cannot be stored as if it had been stored and then evicted, so that reads do not return the key's old value.
+    /// Handles a write that cannot be stored. It acts as if the write had been stored and evicted, so the key's old value is removed too.
     private mutating func discard(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32) -> WriteStep {
         if found != 0 { drop(found, .discarded) }
         raiseWatermark(hash: request.hash, to: stamp, of: request.id.cache.value)

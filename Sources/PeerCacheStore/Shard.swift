@@ -52,7 +52,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         !entry.state.isTombstone && !entry.isAbsence && !entry.isExpired(at: now) && !isCleared(entry)
     }
 
-    /// Returns a key's entry and counts a use if the entry is a live value. Tombstones, absences and expired or cleared entries are misses.
+    /// Returns a key's entry and counts a use, if the entry is a live value. Returns `nil` for any other entry, such as a tombstone.
     @inline(__always)
     mutating func findAndRecordHit(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
         let handle = find(id, key)
@@ -74,7 +74,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         max(transferWatermarks.watermark(id) ?? evictionWatermark(id), shared.caches.pointee.watermark(id.cache.value))
     }
 
-    /// The eviction watermark that applies to a key unless its slot is being transferred.
+    /// Returns the eviction watermark that normally applies to a key. During a transfer, ``transferWatermarks`` applies instead.
     func evictionWatermark(_ id: KeyID) -> Stamp {
         let bucketWatermark = slots.watermark(id.bucket)
         return min(bucketWatermark, watermarks[id.cache.value] ?? bucketWatermark)
@@ -96,8 +96,8 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// ``ByteStore/discard(_:_:stamp:)`` does, use ``remove(_:isInWheel:)``.
     mutating func drop(_ handle: UInt32, _ reason: DropReason) {
         let entry = entries[handle]
-        // If a tag removed the value, ``latestKnownStamp(_:_:)`` already reports the successor of the entry's stamp. Raise the watermark
-        // that far, so that the reported stamp does not go backwards after the drop.
+        // After a tag removal, ``latestKnownStamp(_:_:)`` reports the successor of the removed value's stamp. Raise the watermark to that
+        // successor, so that the key's latest known stamp does not go backwards when the entry is dropped.
         let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
         raiseWatermark(hash: entry.hash, to: droppedStamp, of: entry.cache)
         if let removalCause = cause(of: entry, reason) { order.removalCauses.insert(entry.hash, removalCause, now: now) }
@@ -145,8 +145,9 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     // MARK: Slots
 
-    /// Removes a slot's entries and resets its watermarks, which would otherwise reject the same entries if the slot returned to this peer.
-    /// This takes O(entries in the slot and its neighbours), and holds the lock throughout, so no caller sees a half-released slot.
+    /// Removes a slot's entries and resets its watermarks. If the slot later returned to this peer, old watermarks would reject its
+    /// entries. This takes O(entries in the slot and its neighbours), and holds the lock throughout, so no caller sees a half-released
+    /// slot.
     mutating func releaseSlot(_ slot: Int) {
         discardEntries(slot) { _ in true }
         slots.release(slot)

@@ -9,7 +9,7 @@ extension ShardIndex {
     /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the probed lines.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         if hasRoom(hash) { return .ready }
-        // Growing blocks move to larger size classes. Without compaction, the few blocks left behind would occupy a page in every class.
+        // A block that grows moves to a larger size class. Compact the index, or a few blocks left in each class would each pin a page.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
             moveOutOfClosedPages(&slab, seqLock)
             slab.finishClosing()
@@ -25,7 +25,7 @@ extension ShardIndex {
 
     private func addBlock(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         guard let block = allocate(lines: 2, &slab) else { return .noMemory }
-        // Let the new block cover as many neighbouring empty words as possible. Their range must be an aligned power of two.
+        // Point as many neighbouring empty words as possible at the new block. The range must be a power of two in size, and aligned.
         var (start, size) = (location.position, 1)
         while location.parent != nil, size < location.count {
             let buddy = start ^ size
@@ -123,7 +123,7 @@ extension ShardIndex {
 
     private static func lines(for count: Int) -> Int { min(IndexWord.linesMax, max(2, (count + 19) / 20 * 2)) }
 
-    /// Doubles the directory that contains `location`. For a root or a directory of maximum size, this adds a nested directory instead.
+    /// Doubles the directory that contains `location`. If `location` is a root or the directory cannot grow, this adds a nested directory.
     private func deepen(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let depth = location.count.trailingZeroBitCount + 1
         if let parent = location.parent, depth <= IndexWord.depthMax, location.shift > 0 {

@@ -164,7 +164,6 @@ struct ShardIndex {
         return line(block, number).count <= IndexLine.capacity / 4
     }
 
-    /// Updates the index after an entry has been relocated.
     func moved(_ hash: UInt32, from old: UInt32, to new: UInt32) {
         let block = block(hash)
         guard let (number, position) = locate(hash, old, block) else { return assertionFailure("an entry is not in the index") }

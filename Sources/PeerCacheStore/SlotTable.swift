@@ -1,10 +1,11 @@
 internal import PeerCacheCore
 
 /// Tracks which of a shard's slots the store holds, and the *eviction watermark* of each bucket. A watermark is the highest stamp of any
-/// entry dropped from the bucket. The store rejects older entries, because they may have been overwritten by an entry that is now gone.
+/// entry dropped from the bucket. The store rejects an incoming entry that is older, because a newer write of its key may have been
+/// dropped.
 ///
-/// A slot has 8 buckets. In stores below 8 MiB, neighbouring buckets share a watermark, down to one per slot at 1 MiB, because the table
-/// would not fit otherwise. A shared watermark can only be too high, so it may cause a miss but never a stale hit.
+/// A slot has 8 buckets. In stores below 8 MiB, neighbouring buckets share a watermark, because the table would not fit otherwise. A 1 MiB
+/// store has one watermark per slot. A shared watermark can only be too high, so it may cause a miss but never a stale hit.
 struct SlotTable: ~Copyable {
     let slots: Range<Int>
     /// Each slot has `1 << watermarkBits` watermarks, which is 1, 2, 4 or 8.
@@ -73,7 +74,6 @@ struct SlotTable: ~Copyable {
         return Stamp(clock: clocks[position], origin: origins[position])
     }
 
-    /// Returns whether all watermarks of a slot are zero.
     func hasNoWatermark(_ slot: Int) -> Bool {
         guard isStored(slot) else { return true }
         var position = (slot - slots.lowerBound) << watermarkBits

@@ -13,7 +13,6 @@ package enum SourceVersion {
 }
 
 extension ByteStore {
-    /// Returns whether the cache's values begin with a ``SourceVersion``.
     package func isVersioned(_ cache: CacheIndex) -> Bool { shared.caches.pointee.isVersioned(cache.value) }
 
     /// Declares that the cache's values begin with a ``SourceVersion``. Call this before the first write.
@@ -59,8 +58,9 @@ extension Shard {
 
     /// Compares a write's source version with the stored entry's version. Returns `nil` if the stamps must decide.
     ///
-    /// The losing version may have the newer stamp. It could then be stored again after the winner is evicted, because only stamps are
-    /// checked for a key without an entry. To prevent that, this method raises the eviction watermark above both stamps.
+    /// The write with the lower version loses, even if it has the newer stamp. If the winner is later evicted, the store can compare only
+    /// stamps, and would accept the loser if it arrived again. To prevent that, this method raises the eviction watermark above both
+    /// stamps.
     /// - Parameter isNewStamp: Whether the stamp was just created, which means that no other peer has this write.
     mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isNewStamp: Bool) -> VersionComparison? {
         // A "not found" result has no version. If it replaced a versioned tombstone, older versions could be stored again.

@@ -48,9 +48,9 @@ struct ShardAges: ~Copyable {
         var isReloadable: Bool
     }
 
-    /// A writer evicts from another shard only if that shard's oldest value is older than this many ticks, or about four seconds.
+    /// A shard can be a donor only if its oldest value has been unused for more than this many ticks, which is about four seconds.
     private static let marginTicks: Int32 = 64
-    /// Evicting from another shard also requires `otherAge > ageFactor * ownAge`, where each age is that of the shard's oldest value.
+    /// A donor's oldest value must also be more than this many times as old as the oldest value in the writer's own shard.
     private static let ageFactor: Int32 = 2
     private static let scanMax = 8
 
@@ -85,8 +85,8 @@ struct ShardAges: ~Copyable {
         return Int(UInt(bitPattern: sequence) % UInt(count))
     }
 
-    /// Looks among the next eight shards for one whose oldest value is much older than `own`, and returns the best match. A shard that
-    /// would evict a reloadable value is preferred to one that would not, regardless of age.
+    /// Chooses a donor among the next eight shards. A donor's oldest value must normally be much older than `own`, the calling shard's
+    /// oldest value. However, a shard whose next victim is reloadable always ranks above a shard whose next victim is not.
     /// - Parameter hand: The last shard that was checked. Each shard has its own cursor, because all shards call this on every eviction.
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard count > 1 else { return nil }

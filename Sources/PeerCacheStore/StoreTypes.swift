@@ -57,7 +57,7 @@ package enum WriteResult: Hashable, Sendable {
     case stored
     /// The store has a newer write, and is unchanged.
     case superseded
-    /// The write was older than a watermark or could not be stored. The key has no entry, and writes with older stamps will be rejected.
+    /// The write was not stored, because it was older than a watermark or did not fit. The key has no entry, and older writes are rejected.
     case discarded
     /// The store does not hold the slot or does not know the cache, and is unchanged.
     case notReplica

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// Records that a tag was removed. The removal applies to each value with this tag whose stamp has a clock at or below `clock`.
+/// Records that a tag was removed. The removal applies to all values with this tag that were stamped at or before `clock`.
 package struct TagRemovalRecord: Hashable, Sendable {
     package var tag: HashedTag
     package var clock: UInt64
@@ -12,8 +12,9 @@ package struct TagRemovalRecord: Hashable, Sendable {
 /// The recent tag removals of all caches of a store, with one exact record for each cache and tag.
 ///
 /// Removing a tag only adds a record here. The store, the near cache and shared loads check a value's tags against the log before they
-/// return the value. To bound its size, the log keeps two generations of records. When the current generation is full, a *rotation* makes
-/// it the previous one. A *sweep* then drops all stored values that match its records, so the next rotation can discard those records.
+/// return the value. To bound its size, the log keeps two generations of records. When the current generation is full, a *rotation* turns
+/// it into the previous generation. A *sweep* then drops all stored values that the previous generation's records apply to. After the
+/// sweep, those records are no longer needed, and the next rotation discards them.
 ///
 /// Only ``ByteStore`` changes the log (`ByteStore+Tags.swift`). Any thread may read it. Its lock is always the last one taken.
 package final class TagRemovalLog: Sendable {
@@ -59,15 +60,15 @@ package final class TagRemovalLog: Sendable {
     /// The current version. Reading it takes no lock.
     package var version: Version { Version(rawValue: published.load(ordering: .acquiring)) }
 
-    /// Whether the log has a removal of one of the tags that applies to a value with this clock.
+    /// Whether the log records that one of `tags` was removed at or after `clock`, which is the clock of a value's stamp.
     package func isRemoved(_ tags: ValueTags, in cache: CacheIndex, clock: UInt64) -> Bool {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock) }
     }
 
-    /// Whether the result of a load that began at `clock` may be stale, because one of its tags may have been removed since.
+    /// Whether a loaded value may be stale, because one of its tags may have been removed after the load began at `clock`.
     ///
-    /// If the log has discarded any record that is newer than the load, the answer is `true`. That record may have matched one of the tags,
-    /// and the sweep could not drop the value, because the value was not stored yet.
+    /// The answer is always `true` if the log has discarded a record that is newer than the load. That record may have matched one of the
+    /// tags. The sweep for that record cannot have dropped the value, because the value was not stored yet.
     package func mayBeRemoved(_ tags: ValueTags, in cache: CacheIndex, loadedAt clock: UInt64) -> Bool {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock, assumeDiscardedMatch: true) }
     }
@@ -85,8 +86,8 @@ package final class TagRemovalLog: Sendable {
         }
     }
 
-    /// Whether a record in the previous generation removes one of the tags. Such a value must not be stored, because the sweep for that
-    /// generation may already have passed its key.
+    /// Whether the log's previous generation has a record that removes a value with these tags and this clock. Such a value must not be
+    /// stored, because the sweep for that generation may already have passed the value's key.
     func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64) -> Bool {
         version.rotations > 0
             && state.withLock { state in ValueTags.contains(tags) { state.previous.removes($0, in: cache, clock: clock) } }
@@ -103,7 +104,7 @@ package final class TagRemovalLog: Sendable {
     /// The highest clock among a cache's discarded removal records, or 0 if none was discarded.
     package func discardedClock(in cache: CacheIndex) -> UInt64 { state.withLock { $0.caches[cache]?.discarded ?? 0 } }
 
-    /// The records with a clock of at least `since`, by cache.
+    /// Returns the records whose clock is at or above `since`, grouped by cache.
     package func records(since: UInt64) -> [CacheIndex: [TagRemovalRecord]] {
         var records: [CacheIndex: [TagRemovalRecord]] = [:]
         for table in state.withLock({ [$0.previous, $0.current] }) {
@@ -133,7 +134,6 @@ package final class TagRemovalLog: Sendable {
         }
     }
 
-    /// Moves the current generation into a larger table.
     func grow(toSlots slotCount: Int) {
         var larger = TagRemovalTable(slotCount: slotCount)
         state.withLock(\.current).forEach { cache, record in _ = larger.insert(record, in: cache) }

@@ -3,9 +3,9 @@ package import PeerCacheCore
 /// Finds the expired entries of a shard (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987). Its lists are linked through
 /// the entries' `timerNext` and `timerPrevious`. The first entry's `timerPrevious` is the list's number with the top bit set.
 ///
-/// There are five levels of 64 lists and one of 2, which span 4.1 s, 4.4 min, 4.7 h, 12 days, 2.2 years and 4.4 years. An entry is in the
-/// lowest level whose span exceeds its remaining time. A *pass* advances the time from ``current`` to a target. It visits each list at most
-/// once, moves entries that are not yet due to a lower level, and can pause after any entry.
+/// The wheel has six levels, which span 4.1 s, 4.4 min, 4.7 h, 12 days, 2.2 years and 4.4 years. The top level has 2 lists, and the others
+/// have 64 each. An entry is in the lowest level whose span exceeds its remaining time. A *pass* advances the time from ``current`` to a
+/// target. It visits each list at most once, moves entries that are not yet due to a lower level, and can pause after any entry.
 package struct TimerWheel {
     /// The result of ``next(now:scansLeft:_:)``.
     package enum PollResult: Hashable, Sendable {
@@ -92,8 +92,8 @@ package struct TimerWheel {
 
     // MARK: Advancing time
 
-    /// Returns whether the wheel needs to advance to `now`. An empty wheel may have any time, even one in the future, so check this and
-    /// advance the wheel before the first insert.
+    /// Returns whether the wheel needs to advance to `now`. Before inserting the first entry, check this and advance the wheel, because the
+    /// time of an empty wheel is arbitrary and may even be in the future.
     @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
         count == 0 ? now.value != current : isScanning || Int32(bitPattern: now.value &- current) > 0

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// The eviction watermarks that apply to a cache while another peer transfers its entries into a slot.
+/// The eviction watermarks that apply to a cache while this peer receives the cache's entries for a slot from another peer.
 ///
 /// Dropping an entry during a transfer raises the slot's own watermarks, which would then reject older entries that have yet to arrive. So
 /// an incoming entry is checked only against the sending peer's watermarks and against earlier drops of the same key. The slot's own

@@ -7,7 +7,7 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     /// Creates a *legacy* tag, which came from an older peer (commit a5176cb). Such peers know only the lower half of the hash.
     package init(legacyHash: UInt32) { rawValue = UInt64(legacyHash) }
 
-    /// Replaces a list of tags that is too long to store. A value with this tag is removed when any tag of its cache is removed.
+    /// A placeholder for a list of tags that is too long to store. Removing any tag in a cache also removes the values with this tag.
     package static let wildcard = HashedTag(rawValue: .max)
 
     package var legacyHash: UInt32 { UInt32(truncatingIfNeeded: rawValue) }

@@ -60,8 +60,8 @@ struct WriteRequest {
     }
 }
 
-/// The memory that an unfinished write has allocated so far. The write keeps this memory while it releases the lock and retries, because
-/// otherwise a large value might never get all its pieces.
+/// The memory that an unfinished write has allocated so far. The write keeps this memory between attempts, even though it releases the
+/// lock. Otherwise a large value might never get all its pieces.
 struct PendingWrite: Sendable {
     var entry: UInt32 = 0
     /// The only or first chunk.

@@ -108,7 +108,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// Takes over an entry from list `queue` of another policy of the same kind. This does not count as a use, and bypasses admission.
+    /// Takes over an entry that was in list `queue` of another policy of the same kind. The move is not a use, and it bypasses admission.
     package mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru: lru.pushFront(handle, entries)
@@ -127,8 +127,8 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// Returns the next entry to evict other than `spared`, or 0 if there is none. It stays in its list until ``removed(_:_:)`` is called.
-    /// To add an entry, first evict until there is enough memory, and then insert it.
+    /// Returns the next entry to evict other than `spared`, or 0 if there is none. The entry stays listed until ``removed(_:_:)`` is
+    /// called. A caller that needs room for a new entry evicts first, and inserts the new entry afterwards.
     /// - Parameters:
     ///   - incoming: The cost of the entry that needs the room, or 0 if the memory is needed elsewhere.
     ///   - spared: An entry that must not be evicted, or 0.

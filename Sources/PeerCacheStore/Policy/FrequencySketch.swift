@@ -1,13 +1,13 @@
 /// Estimates how often each key was used recently, for `TinyLFU`. It is a count-min sketch (Cormode and Muthukrishnan, 2005) whose 4-bit
 /// counters are halved periodically (Einziger et al., "TinyLFU: A Highly Efficient Cache Admission Policy", 2017).
 ///
-/// There are 16 counters, or 8 bytes, per entry. A key's four counters share one cache line, in which each of the four rows has two words.
-/// One bit of the hash selects the word, and four more select the counter.
+/// There are 16 counters, or 8 bytes, per entry. Each cache line is divided into four rows of two words. A key has one counter in each row
+/// of a single line. In each row, one bit of the key's hash selects the word, and four more bits select the counter within the word.
 struct FrequencySketch: ~Copyable {
     private static let wordsPerLine = 8
     private static let linesPerSlice = 64
     private static let resetMask: UInt64 = 0x7777_7777_7777_7777
-    /// When `increments` reaches this number times the sketch's word count, all counters are halved, and so is `increments`.
+    /// How often the counters are halved, in increments per word of the sketch. Each halving also halves `increments`.
     private static let incrementsPerWord = 10
 
     private var table = LineTable()
@@ -21,7 +21,7 @@ struct FrequencySketch: ~Copyable {
     /// Whether the sketch has no memory. Every frequency is 0 then.
     var isEmpty: Bool { table.lines == 0 }
 
-    /// Estimates a key's recent uses from one cache line. Up to a cap of 15, the result includes all uses since the last halving.
+    /// Estimates a key's recent uses, up to 15, by reading one cache line. Uses made after the last halving are all counted in full.
     @inline(__always)
     func frequency(_ hash: UInt32) -> Int {
         guard !isEmpty else { return 0 }
@@ -35,7 +35,7 @@ struct FrequencySketch: ~Copyable {
         return Int(truncatingIfNeeded: lowest)
     }
 
-    /// Adds one to three uses of a key in O(1). If the counters are being halved, this also halves the next 4 KiB of them.
+    /// Records `uses` uses of a key (one to three) in O(1). If a halving is in progress, this also halves the next 4 KiB of counters.
     @inline(__always)
     mutating func add(_ uses: UInt64, to hash: UInt32) {
         guard !isEmpty else { return }
@@ -80,7 +80,7 @@ struct FrequencySketch: ~Copyable {
     @inline(__always)
     private static func lines(_ entries: Int) -> Int { (entries &+ (wordsPerLine &- 1)) / wordsPerLine }
 
-    /// Mixes a hash into bits that are independent of the bits that select the line. This is the finalizer of Appleby's MurmurHash3.
+    /// Scrambles a hash, so that a key's counters are chosen independently of its line. This is the finalizer of Appleby's MurmurHash3.
     @inline(__always)
     private static func remix(_ hash: UInt32) -> UInt32 {
         var mixed = (hash ^ hash &>> 16) &* 0x85EB_CA6B

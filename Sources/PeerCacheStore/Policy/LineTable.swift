@@ -14,9 +14,8 @@ struct LineTable: ~Copyable {
     private(set) var lines = 0
     /// The bytes allocated, including the directory.
     private(set) var bytes = 0
-    /// The number of whole 16 KiB pieces.
     var wholePieces: Int { lines / Self.pieceLines }
-    /// The mask is `2 * p - 1`, where `p` is the largest power of two that does not exceed `lines`.
+    /// Selects the hash bits that give a line's index. It is `2 * p - 1`, where `p` is `lines` rounded down to a power of two.
     private var mask: UInt32 = 0
     private var pieces = 0
     private var directory: UnsafeMutablePointer<UnsafeMutableRawPointer>?
@@ -61,7 +60,7 @@ struct LineTable: ~Copyable {
         while pieces > 0 { removePiece(memory) }
     }
 
-    /// Rounds a line count to a supported size. Above 16 KiB, another 16 KiB piece is added only once three quarters of it are needed.
+    /// Rounds a line count to a supported size. Above 16 KiB, the table gains a piece only if it needs at least three quarters of it.
     @inline(__always)
     private static func rounded(_ wanted: Int) -> Int {
         wanted <= pieceLines

@@ -31,7 +31,7 @@ package enum PolicyState {
     package static let admitted: UInt8 = 0b0100_0000
     package static let all = queueMask | frequencyMask | admitted
 
-    /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit, or `nil` if the hit changes nothing. A reader can then skip the lock.
+    /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. Returns `nil` if the state would not change, so that no lock is needed.
     @inline(__always)
     package static func afterHit(_ state: UInt8) -> UInt8? { state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift) }
 }

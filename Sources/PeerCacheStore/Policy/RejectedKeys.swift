@@ -1,6 +1,6 @@
 /// A fixed-size sample of the keys that ``TinyLFU`` has recently rejected, with the time of their last use on the ``EraClock``.
 ///
-/// The sampling rate falls as the cache grows, so a record is overwritten after about as many rejections as the cache has entries.
+/// Larger caches sample a smaller fraction of their keys. In a cache of `n` entries, a record is overwritten after about `n` rejections.
 struct RejectedKeys {
     private static let count = 256
     private static let eraBits: UInt64 = 6

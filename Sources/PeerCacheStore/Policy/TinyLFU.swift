@@ -5,7 +5,7 @@
 /// queue only if it was used more often than the entry that it would evict there. This *admission filter* is off while the working set
 /// changes (``WorkingSetShift``).
 ///
-/// The policy is not told its capacity. It uses the total cost of its entries at the time when memory last ran out.
+/// The policy is not told its capacity. It estimates the capacity as the total cost that its entries had when memory last ran out.
 struct TinyLFU: ~Copyable {
     /// The maximum number of entries examined to find a victim. At this limit, even a recently used entry may be evicted.
     static let scanMax = 256
@@ -54,13 +54,13 @@ struct TinyLFU: ~Copyable {
         shift.inserted()
         guard let age = rejected.age(hash, era: era), main.back != 0 else { return }
         if shift.isDetected { return shift.rejectedKeyReturned(age: age, idleSince: shift.idleSince, era: era) }
-        // Count this miss as evidence of a new working set only if it is the key's second use and admission would reject the key again.
+        // The miss suggests a new working set only if this is the key's second use, and the admission filter would reject the key again.
         let frequency = sketch.frequency(hash)
         guard frequency <= 2, entries.frequency(main.back) == 0, uses(main.back, entries) > frequency else { return }
         shift.rejectedKeyReturned(age: age, idleSince: entries.era(main.back), era: era)
     }
 
-    /// Records a hit. Hits are ignored once the entry's hit counter is at its maximum, because lock-free readers do not report them.
+    /// Records a hit, unless the entry's hit counter is already at its maximum. Lock-free readers do not report such hits either.
     @inline(__always)
     mutating func hit(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard let state = PolicyState.afterHit(entries.state(handle)) else { return }
@@ -137,7 +137,7 @@ struct TinyLFU: ~Copyable {
         }
     }
 
-    /// Gives an entry a second chance if it was used since it was last queued. Returns whether it was moved to the front.
+    /// Gives an entry a second chance if it has had a hit while in its queue. Returns whether the entry was moved to the front.
     @inline(__always)
     private mutating func requeueIfUsed(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) -> Bool {
         let frequency = entries.frequency(handle)
@@ -149,7 +149,7 @@ struct TinyLFU: ~Copyable {
         return true
     }
 
-    /// Returns whether `candidate` may displace `mainVictim`. Explicit writes always may, because there may be no loader to restore them.
+    /// Returns whether `candidate` may displace `mainVictim`. An explicit write always may, because it might be impossible to reload.
     private func isAdmitted(_ candidate: UInt32, insteadOf mainVictim: UInt32, _ entries: some PolicyEntries) -> Bool {
         entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(mainVictim, entries)
     }

@@ -1,5 +1,6 @@
-/// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). The size
-/// moves in one direction while the hit ratio rises, and reverses otherwise. The steps shrink until the hit ratio changes abruptly.
+/// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). The window
+/// keeps growing or shrinking while the hit ratio rises, and otherwise the direction reverses. Each step is smaller than the previous one,
+/// but an abrupt change in the hit ratio resets the step size.
 struct WindowClimber {
     static let windowFractionMin = 0.01
     static let windowFractionMax = 0.8
@@ -10,7 +11,8 @@ struct WindowClimber {
     /// A change in the hit ratio of this size indicates a new workload.
     private static let restartThreshold = 0.05
     private static let requestsPerEntry = 10
-    /// A measurement lasts `max(entriesMin, entries) * requestsPerEntry` requests. In shorter ones, noise would keep restarting the search.
+    /// A measurement lasts `requestsPerEntry` requests per entry, and assumes at least this many entries. In a shorter measurement, noise
+    /// would keep restarting the search.
     private static let entriesMin = 400
 
     private(set) var windowFraction = 0.08

@@ -1,9 +1,9 @@
 /// Detects that the working set has changed, so that ``TinyLFU`` can evict by recency until the new keys are cached.
 ///
-/// After such a change, the old entries still have high frequencies, so admission would keep rejecting the new keys. Suppose that a
-/// rejected key is requested again, and the next entry to be evicted has not been used since before the first request. That miss is
-/// evidence of a change. LIRS makes the same comparison (Jiang and Zhang, SIGMETRICS 2002). A scan produces no evidence because it uses
-/// each key once, and a loop produces none because it keeps using the cached entries.
+/// After such a change, the old entries still have high frequencies, so admission would keep rejecting the new keys. To detect this, the
+/// policy watches for rejected keys that are requested again. If the next entry to be evicted went unused between the two requests, keeping
+/// that entry was a mistake, and the miss is evidence of a change. LIRS makes the same comparison (Jiang and Zhang, SIGMETRICS 2002). A
+/// scan produces no evidence because it uses each key once. A loop produces none because it keeps using the cached entries.
 struct WorkingSetShift {
     // A miss that is evidence of a new working set adds `gain` to the score, and every insert subtracts 1. The score therefore rises only
     // if more than a quarter of the misses are evidence, which rules out accidental matches. Only keys that ``RejectedKeys`` samples count.
@@ -14,8 +14,8 @@ struct WorkingSetShift {
     private static let hitPenalty = 4
 
     private var score = 0
-    /// The last use, on the ``EraClock``, of the entry that was next to be evicted when the shift began. The value is frozen during the
-    /// shift, because later victims can look recently used if they were requeued for hits from before the shift.
+    /// How long the old working set has been idle: the ``EraClock`` era in which the eviction victim at the start of the shift was last
+    /// used. Later victims do not update this era, because hits from before the shift can requeue them and make them look recently used.
     private(set) var idleSince: UInt8 = 0
 
     var isDetected: Bool { score > Self.threshold }
