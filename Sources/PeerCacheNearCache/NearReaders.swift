@@ -46,8 +46,8 @@ package struct NearReaders {
         return line
     }
 
-    /// Ends a read. Without the fence, the optimiser would move the caller's retain of the value to after the end of the read, when a
-    /// writer may already have freed the value. A releasing store alone does not prevent that.
+    /// Ends a read. The fence stops the optimiser from delaying the caller's retain of the value until after the read has ended. By then, a
+    /// writer may have freed the value. A releasing store alone does not prevent that reordering.
     @inline(__always)
     package func leave(_ line: ReaderSlot) {
         atomicMemoryFence(ordering: .releasing)

@@ -73,9 +73,10 @@ struct NearRecord {
         object?.release()
     }
 
-    /// A cache index and key, packed into a record's last three words. The first word has the cache index, the key's length and key bytes
-    /// 16 to 19. The second has bytes 0 to 7 or the address of a long key, and the third has bytes 8 to 15. Keys are compared as whole
-    /// words, because loading single bytes from words that were just stored stalls the CPU.
+    /// A cache index and a key, packed into a record's last three words. Keys are compared as whole words, because loading single bytes
+    /// from words that were just stored stalls the CPU.
+    /// - `words.0`: the cache index, the key's length, and key bytes 16 to 19.
+    /// - `words.1` and `words.2`: key bytes 0 to 15. If the key is too long to store inline, `words.1` is the key's address.
     struct PackedKey {
         fileprivate(set) var words: (UInt64, UInt64, UInt64)
         private let key: UnsafeRawBufferPointer

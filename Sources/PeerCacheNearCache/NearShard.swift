@@ -10,7 +10,7 @@ struct NearShard {
     static let stride = (stateOffset + MemoryLayout<State>.size + 127) & ~127
     /// CLOCK eviction spares at most this many recently hit records in one search, so that an insertion does not scan the whole shard.
     private static let secondChancesMax = 64
-    /// A new entry is rejected once eviction has skipped this many records because they are used more often than the new key.
+    /// Eviction skips records that are used more often than the new key. After this many skips, the new entry is rejected.
     private static let skippedVictimsMax = 8
 
     /// The state that the shard's lock protects.

@@ -36,7 +36,7 @@ struct NearSketch {
         for index in words.indices { words[index] = words[index] >> 1 & 0x7777_7777_7777_7777 }
     }
 
-    /// Estimates a key's recent uses, up to 15. Below that cap, the estimate is never lower than the uses since the last halving.
+    /// Estimates a key's recent uses, up to 15. The estimate may be too high, but it misses no use made after the counters were halved.
     func estimate(_ hash: UInt64) -> UInt8 {
         var mixed = Self.mixed(hash), lowest: UInt64 = 15
         for _ in 0..<4 {

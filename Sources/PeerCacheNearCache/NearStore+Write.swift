@@ -5,7 +5,8 @@ extension NearStore {
     /// The result of an insertion.
     package enum Insertion: Sendable, Hashable {
         case stored
-        /// The value is older than the cached entry, an invalidation or a clear of its cache. Nothing has changed.
+        /// The value may be stale, so the store is unchanged. Either the key has a newer entry, or the value is older than an invalidation
+        /// in its hash range or a clear of its cache.
         case superseded
         /// The value is too large, has expired, was not admitted, or found no room. Other entries may already have been evicted. The key's
         /// previous entry is removed anyway, because it is now stale.
@@ -30,9 +31,10 @@ extension NearStore {
     ///   - encodedBytes: The size of the encoded value. The entry's cost is `encodedBytes + key.count` + ``overheadBytes``.
     ///   - expires: The expiry on the same clock as `nowMilliseconds`, or `UInt64.max` for none.
     ///   - nowMilliseconds: The time on the monotonic clock.
-    ///   - token: The result of ``token(hash:cache:)`` from before the value was requested. If no key in the same hash range has been
-    ///     invalidated since then, the value may be older than the range's watermark. Without that exception, invalidations of other keys
-    ///     would keep a rarely written key out forever. If the slot has been marked as possibly stale since then, the value is rejected.
+    ///   - token: The result of calling ``token(hash:cache:)`` before the value was requested. A value older than its hash range's
+    ///     watermark is normally rejected. It is accepted if the token shows that no key in the range was invalidated during the request.
+    ///     Otherwise, past invalidations of other keys would keep a rarely written key out of the store forever. A value is always rejected
+    ///     if its slot was marked as possibly stale during the request.
     ///   - isWrite: Whether this process wrote the value. Written values are always admitted. A value that was read is admitted only if its
     ///     key is used at least as often as the entry it would evict, so that a scan of cold keys does not flush the store.
     /// - Complexity: O(1) plus the evictions. The lock is released after at most 64 evictions. This method allocates.
@@ -118,7 +120,7 @@ extension NearStore {
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
     ///
-    /// Each watermark covers 1/4,096 of the hashes, so it can also reject new inserts of other keys. Their existing entries are kept.
+    /// A watermark covers 1/4,096 of all key hashes, so it may also reject later inserts of other keys. It never drops their entries.
     /// - Returns: Whether an entry was dropped.
     @discardableResult
     package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp) -> Bool {
@@ -175,8 +177,8 @@ extension NearStore {
         }
     }
 
-    /// Returns whether a shard has at least the average number of entries. An insertion into a smaller shard evicts from another shard.
-    /// This balances the shards, and lets a store work even if it has fewer entries than shards.
+    /// Returns whether a shard has at least the average number of entries. If it has fewer, an insertion evicts from another shard. That
+    /// keeps the shards balanced, and lets the store work even if it has fewer entries than shards.
     private func hasAtLeastAverageCount(_ shard: NearShard) -> Bool {
         shard.count > 0 && shard.count << shardBits >= entries.load(ordering: .relaxed)
     }
@@ -218,13 +220,13 @@ extension NearStore {
 // MARK: Reclamation
 
 extension NearStore {
-    /// Removed entries cannot be freed while a reader may still see them. If their cost exceeds `costMax / retiredCostDivisor`, a writer
-    /// yields the CPU up to this many times, so that the readers can finish.
+    /// Limits the memory of removed entries, which cannot be freed while a reader may still see them. While their total cost exceeds
+    /// `costMax / retiredCostDivisor`, a writer yields the CPU to let the readers finish. The writer yields at most this many times.
     private static let waitsMax = 32
     private static let retiredCostDivisor = 16
 
-    /// Destroys unlinked entries once no reader can see them, either now or in a later call. The caller must not hold a lock, because this
-    /// may run user code in `deinit`.
+    /// Destroys unlinked entries. Entries that a reader may still see are queued, and a later call destroys them. The caller must not hold
+    /// a lock, because destroying an entry may run user code in `deinit`.
     /// - Parameter mayWait: Whether the caller may block briefly. Pass `false` on an event loop.
     func retire(_ retired: NearRetired, mayWait: Bool = true) {
         if !retired.isEmpty {

@@ -11,8 +11,8 @@ internal import Synchronization
 /// released outside the locks, because their `deinit` is user code that may call the store.
 ///
 /// The owner of a key decides which value is current. This store only ensures that a delayed response cannot restore an invalidated value.
-/// Each slot has a counter, its *epoch*, and an entry is valid only while the epoch is the same as when its value was requested. If the
-/// process may have missed an invalidation, it increments the epoch, which turns all entries of the slot into misses at once.
+/// Each slot has a counter called its *epoch*. Each entry records the epoch in which its value was requested, and is valid only during that
+/// epoch. If the process may have missed an invalidation, it increments the epoch, which turns all entries of the slot into misses.
 package final class NearStore: @unchecked Sendable {  // All state is atomic or protected by a lock.
     /// The bytes charged per entry for its record, index slot, reference bit and sketch counters. The key's allocation and the object's
     /// header are not charged separately, because the encoded size is only an estimate of the object's size anyway.
@@ -28,7 +28,6 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         /// The maximum total bytes of encoded values, keys and ``NearStore/overheadBytes``. The limit per entry is `costMax / 8`.
         package var costMax: Int
 
-        /// Creates limits, and clamps them to the allowed ranges.
         package init(entriesMax: Int, costMax: Int) {
             self.entriesMax = min(max(0, entriesMax), Int(Int32.max))
             self.costMax = max(0, costMax)
@@ -44,10 +43,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     let shardBits: Int
     private let base: UnsafeMutableRawPointer
-    /// The clock up to which each cache has been cleared. Entries at or below it are misses.
+    /// For each cache, the clock reading up to which the cache has been cleared. An entry is a miss if its stamp is not above that reading.
     let clearWatermarks: UnsafeMutablePointer<Atomic<UInt64>>
-    /// A counter for each slot and each cache, incremented when their entries may be stale. An entry records the sum of its two counters,
-    /// and becomes a miss when that sum changes. The sum wraps around after 65,536 changes, but a sweep removes the entry before then.
+    /// The epochs of all slots and caches. Incrementing an epoch invalidates all entries of that slot or cache. An entry records the sum of
+    /// its slot's and its cache's epochs, and is a miss if the sum has changed. The sum wraps around after 65,536 increments, but a sweep
+    /// removes the entry before then.
     private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     package let readers = NearReaders()
@@ -151,8 +151,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         if let readerSlot { readers.leave(readerSlot) } else { Unmanaged<AnyObject>.fromOpaque(object).release() }
     }
 
-    /// Releases an object once no reader in ``readers`` can see it. This lets objects that are not in the store be read without locks too.
-    /// The store takes over the caller's reference.
+    /// Takes over the caller's reference to an object, and releases the object when no reader in ``readers`` can see it any more. Other
+    /// types use this method to offer lock-free reads of objects that are not in the store.
     package func retire(object: Unmanaged<AnyObject>) { retire(NearRetired(objects: [object])) }
 
     /// Returns a key's object, or `nil` if it has no valid entry. This retains the object, so it is not meant for hot paths.
@@ -172,7 +172,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     // MARK: Missed invalidations
 
-    /// Returns the sum of a key's slot epoch and cache epoch. Caches from ``cachesMax`` on have no epoch, because they store no entries.
+    /// Returns the sum of a key's slot epoch and cache epoch. A cache index of ``cachesMax`` or more has no epoch and stores no entries.
     @inline(__always)
     func epoch(of hash: UInt64, in cache: UInt16) -> UInt64 {
         let cacheEpoch = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
@@ -221,7 +221,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     @inline(__always)
     func shard(of hash: UInt64) -> NearShard { shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits)))) }
 
-    /// Returns the index of a key's watermark within its shard. The index is the hash's top 12 bits, minus the bits that select the shard.
+    /// Returns the index of a key's watermark within its shard. Of the hash's top 12 bits, the index uses those that do not pick the shard.
     func watermarkIndex(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 52) & (Self.watermarkCount >> shardBits - 1) }
 }
 

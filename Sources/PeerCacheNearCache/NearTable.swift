@@ -51,7 +51,7 @@ struct NearTable {
     }
 
     /// The reference bits of CLOCK. A hit sets a bit, and the eviction scan clears it. The bits are outside the records, because readers
-    /// write them. A bit that is set while its record moves may be lost, or credited to another record.
+    /// write the bits. If a reader sets a bit while a writer moves the record, the hit may be lost or credited to another record.
     @inline(__always)
     var referenceBits: UnsafeMutablePointer<Atomic<UInt8>> {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 8))).assumingMemoryBound(to: Atomic<UInt8>.self)
@@ -132,7 +132,7 @@ struct NearTable {
         return false
     }
 
-    /// Points a record's index slot from `position` to `newPosition`, or empties the slot if `newPosition` is `nil`.
+    /// Updates a record's index slot after the record has moved to `newPosition`. If `newPosition` is `nil`, the slot is emptied.
     func redirect(_ tag: UInt32, from position: Int, to newPosition: Int?) {
         let wanted = Self.slot(tag, position)
         var at = Int(tag) & mask
