@@ -45,7 +45,6 @@ package func publicHash(_ bytes: UnsafeRawBufferPointer, seed: UInt64 = 0) -> UI
     peercache_xxh3_64_seeded(bytes.baseAddress, bytes.count, seed)
 }
 
-/// Returns the XXH3-64 hash of a string's UTF-8 bytes, without a secret.
 package func publicHash(_ text: String, seed: UInt64 = 0) -> UInt64 {
     var text = text
     return text.withUTF8 { publicHash(UnsafeRawBufferPointer($0), seed: seed) }

@@ -15,7 +15,6 @@ package struct Slot: Hashable, Comparable, Sendable {
         self.index = index
     }
 
-    /// All slots in ascending order.
     package static let all: [Slot] = (0..<count).compactMap(Slot.init(index:))
 
     @inlinable package static func < (left: Slot, right: Slot) -> Bool { left.index < right.index }

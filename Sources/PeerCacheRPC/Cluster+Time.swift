@@ -18,7 +18,7 @@ extension Cluster {
         return clock.nextReading(above: stamp.clock, until: limit).map { Stamp(clock: $0, origin: me.originTag) }
     }
 
-    /// Returns the time since `stamp`, or zero if it is in the future.
+    /// Returns the time that has elapsed since `stamp` was created, or zero if the stamp is in the future.
     package func ageMilliseconds(of stamp: Stamp) -> UInt64 { max(milliseconds, stamp.milliseconds) - stamp.milliseconds }
 
     /// Returns the remainder of a TTL that started at `stamp`, in milliseconds. It is rounded down so that no copy outlives the TTL.

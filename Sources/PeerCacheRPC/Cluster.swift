@@ -40,7 +40,7 @@ package final class Cluster: Sendable {
     /// This peer's ID. It changes if another process turns out to have the same ID.
     package var me: PeerID { routing.me }
 
-    /// The response to a request for a key that this peer does not serve according to its current placement.
+    /// The response that this peer sends if it is asked for a key that it does not serve under its current placement.
     package var notOwner: Response { .notOwner(placement: routing.digest) }
 
     /// Whether any member still runs commit a5176cb, which uses an older format for tags.
@@ -114,8 +114,8 @@ package final class Cluster: Sendable {
         for peer in missing { await waitForConnection(to: peer, orChangeOf: routing.digest, within: .milliseconds(500)) }
     }
 
-    /// How long a replica keeps serving reads after it loses its connection to the owner. A failed owner is usually declared dead sooner.
-    /// So once this time has passed, the owner is probably alive and accepting writes that this replica is missing.
+    /// How long a replica keeps serving reads after it loses its connection to the owner. A failed owner is usually declared dead within
+    /// this time. An owner that is still a member afterwards is probably alive, and accepting writes that the replica does not receive.
     private static let disconnectedReadWindow = Duration.seconds(5)
 
     /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.

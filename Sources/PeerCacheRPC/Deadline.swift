@@ -14,14 +14,13 @@ package struct Deadline: Sendable {
     /// The latest deadline that an operation of the current task may have, in monotonic nanoseconds.
     package static var limit: Int64 { enclosing }
 
-    /// Runs operations that share one deadline. Each gets at least one attempt, even if the deadline has passed.
-    ///
-    /// - Parameter nanoseconds: A monotonic time, or `.max` if the operations have their own deadlines.
+    /// Runs `body`, and makes all its operations share one deadline. Each operation gets at least one attempt, even after the deadline.
+    /// - Parameter nanoseconds: The deadline as a monotonic time, or `.max` if each operation has its own deadline.
     package static func limit<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
         nanoseconds != .max && nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
     }
 
-    /// Runs application code without the enclosing deadline, so that tasks that it starts do not inherit the deadline.
+    /// Runs application code without the enclosing deadline. Otherwise, any task that the code starts would inherit the deadline.
     package static func withoutLimit<Result>(_ body: () throws -> Result) rethrows -> Result {
         enclosing == .max ? try body() : try $enclosing.withValue(.max, operation: body)
     }
@@ -29,7 +28,7 @@ package struct Deadline: Sendable {
 
 /// The timeout of a single request. If the call has a deadline, the remaining time is computed when the request is sent.
 package struct RequestTimeout: Sendable {
-    /// The timeout that a request gets even if the deadline is closer. Otherwise a write could time out at once, with an unknown outcome.
+    /// The minimum timeout of a request, even just before the deadline. Without it, a write could time out at once with an unknown outcome.
     private static let minimumNanoseconds: Int64 = 250_000_000
 
     /// The timeout in nanoseconds, unless the deadline comes first.

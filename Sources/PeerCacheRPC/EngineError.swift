@@ -15,7 +15,8 @@ package struct EngineError: CodedError, CustomStringConvertible {
     }
 }
 
-/// The common interface of ``EngineError`` and `PeerCacheError`. The engine sees the public error if a loader's own cache read fails.
+/// The common interface of ``EngineError`` and the public `PeerCacheError`. The engine has to handle both, because a loader that reads
+/// another cache can throw a `PeerCacheError`.
 package protocol CodedError: Error {
     var kind: ErrorKind { get }
     var message: String { get }

@@ -5,9 +5,9 @@ package final class PeerLifecycle: Sendable {
         case idle
         /// The peer is not listening yet. Either `run()` has just been called, or the peer is restarting with a new ID.
         case starting
-        /// The peer is listening, but is still looking for other peers. An observer looks for any peer that holds slots. Operations wait
-        /// during this phase, because other peers would not see their writes. The first operation to wait sets `deadline` (in monotonic
-        /// nanoseconds) one `requestTimeout` ahead, and all waiting operations time out together at that deadline.
+        /// The peer is listening, but is still looking for other peers. (An observer only needs to find one peer that holds slots.)
+        /// Operations wait during this phase, because other peers would not see their writes. All waiting operations time out together at
+        /// `deadline`, in monotonic nanoseconds. The deadline is one `requestTimeout` after the first operation began to wait.
         case discovering(PeerTransport, deadline: Int64?)
         /// The peer has joined its cluster.
         case running(PeerTransport)
@@ -78,7 +78,7 @@ package final class PeerLifecycle: Sendable {
 
     package func enter(_ next: Phase) { transition { _ in next } }
 
-    /// Records the call to `run()`. Returns `false` if it was already called, or if the peer was stopped first (`wasStoppedBeforeRun`).
+    /// Records the call to `run()`. Returns `false` if `run()` was called before, or if the peer has stopped (see `wasStoppedBeforeRun`).
     package func start() -> Bool {
         let didStart = transition { phase in
             switch phase {
@@ -114,7 +114,7 @@ package final class PeerLifecycle: Sendable {
     /// Waits until the peer has stopped or the task is cancelled.
     package func waitUntilStopped() async { await stopSignal.wait { isStopped } }
 
-    /// Moves from `discovering` to `running`, or back if `isJoined` is `false`. This has no effect once the peer has begun to stop.
+    /// Moves from `discovering` to `running`, or back if `isJoined` is `false`. This has no effect after the peer has begun to stop.
     package func setJoined(_ isJoined: Bool) {
         transition { phase in
             switch phase {
@@ -150,7 +150,7 @@ package final class PeerLifecycle: Sendable {
 
     // MARK: Waiting
 
-    /// Waits until the peer has joined its cluster, or until discovery has taken so long that operations should fall back on the loader.
+    /// Waits until the peer has joined its cluster. If discovery times out, this returns anyway, so that the caller can use its loader.
     /// - Throws: `.notRunning`, `.shuttingDown` or `CancellationError`.
     package func waitUntilStarted() async throws {
         if isOpen.load(ordering: .acquiring) { return }

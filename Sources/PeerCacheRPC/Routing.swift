@@ -18,10 +18,8 @@ package final class Routing: Sendable {
     /// The other members that can receive requests, sorted by ID. This is O(members).
     package var reachableMembers: [PeerID] { (view?.members ?? []).filter { $0.status.isPresent && $0.record.id != me }.map(\.record.id) }
 
-    /// Returns the owner of the key with this hash, in O(1).
     package func owner(_ hash: UInt64) -> PeerID? { placement.owner(of: Slot(hash: hash)) }
 
-    /// Returns whether this peer owns the key with this hash, in O(1).
     package func isOwned(_ hash: UInt64) -> Bool { myIndex != nil && placement.ownerIndex(hash: hash) == myIndex }
 
     /// Returns whether this peer is a replica of the slot for caches with the given number of copies, in O(copies).

@@ -93,7 +93,6 @@ package struct SlotSet: Hashable, Sendable {
         }
     }
 
-    /// The slots in ascending order.
     package var slots: [Slot] { first(count) }
 
     /// Returns the lowest `limit` slots in ascending order.

@@ -53,7 +53,6 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
         return index < keyStorage.count && keyStorage[index] == key ? index : nil
     }
 
-    /// Changes every value in place, in key order.
     @inlinable package mutating func updateAll(_ change: (Key, inout Value) -> Void) {
         for index in keyStorage.indices { change(keyStorage[index], &valueStorage[index]) }
     }

@@ -10,13 +10,13 @@ package struct ClusterTime: Sendable {
     private static let newcomerMilliseconds: Int64 = 60_000
     /// Only peers that were seen within this interval count towards ``weight(members:at:)``.
     package static let recentContactNanoseconds: Int64 = 20_000_000_000
-    /// The furthest that one frame from another peer can advance this peer's time.
+    /// The most that this peer's time can advance in response to a single frame from another peer.
     private static let stepMillisecondsMax: Int64 = 10
-    /// How long another peer must keep reporting a different time before an established peer adopts that time. This must exceed
-    /// `recentContactNanoseconds`. A peer that resumes after a pause may have the wrong time, but until that interval has passed, it still
-    /// counts the other members as agreeing with it.
+    /// How long another peer must keep reporting a different time before an established peer adopts that time. The delay stops a peer that
+    /// resumes after a pause from imposing a wrong time. Such a peer overstates its ``weight(members:at:)`` for up to
+    /// `recentContactNanoseconds`, because it still counts the members that it saw before the pause. So this delay must be longer.
     private static let disagreementMilliseconds: Int64 = 30_000
-    /// A disagreement is forgotten after this long without a handshake. Rejected peers reconnect after 5 s.
+    /// This peer forgets a disagreement if the disagreeing peer sends no handshake for this long. A rejected peer reconnects after 5 s.
     private static let disagreementTimeoutMilliseconds: Int64 = 20_000
 
     /// The result of comparing this peer's time with the time that another peer sent in its handshake (its hello).
@@ -68,7 +68,8 @@ package struct ClusterTime: Sendable {
 
     // MARK: Other peers
 
-    /// Returns the number of peers that share this peer's time, or 0 for a newcomer. If two peers disagree, the higher weight wins.
+    /// Returns this peer's weight in a disagreement about the time. The peer with the lower weight adopts the other peer's time. The weight
+    /// is the number of peers that share this peer's time, or 0 if this peer is a newcomer.
     /// - Parameter members: The number of peers seen within ``recentContactNanoseconds``, including this one, or 0 for an observer.
     package func weight(members: Int, at now: Int64) -> Int {
         members == 1 && now / 1_000_000 &- startedAt < Self.newcomerMilliseconds ? 0 : members
@@ -114,7 +115,7 @@ package struct ClusterTime: Sendable {
         } else if hasPersistentDisagreement(peer, at: now), remoteWeight > localWeight || remoteWeight == localWeight && wallAgrees() {
             return adoptTime(to: remote, at: now)
         }
-        // Accept a newly started remote peer that is behind, because it will adopt this peer's time when it reads our hello.
+        // Accept a remote peer that has just started and is behind. That peer will adopt the local time when it reads the local hello.
         return remoteWeight == 0 && isBehind ? .accepted : .rejected
     }
 

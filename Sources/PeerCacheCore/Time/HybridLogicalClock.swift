@@ -14,7 +14,7 @@ package struct HybridLogicalClock: Sendable {
     /// Returns the milliseconds since 1970 of a reading, without its counter.
     @inlinable package static func milliseconds(of reading: UInt64) -> UInt64 { reading >> 16 }
 
-    /// Returns the first reading of a millisecond. This also converts a length of time to a difference between readings.
+    /// Returns the lowest reading within a millisecond. Given a duration, it returns the difference between readings that far apart.
     package static func reading(atMilliseconds milliseconds: UInt64) -> UInt64 { min(milliseconds, millisecondsMax) << 16 }
 
     /// Returns a new reading that is higher than all earlier ones and not below `wallMilliseconds`, which counts from 1970.

@@ -47,7 +47,7 @@ package struct DeferredMessage: @unchecked Sendable {
     }
 }
 
-/// Serves the typed requests of other peers. The methods are called on event loops, as those of ``PeerRequestHandler`` are.
+/// Serves the typed requests of other peers. Its methods are called on event loops, like the methods of ``PeerRequestHandler``.
 package protocol MessageHandler: Sendable {
     func handle(_ message: IncomingMessage)
     func cancelled(requestID: UInt64, on connection: PeerConnection)

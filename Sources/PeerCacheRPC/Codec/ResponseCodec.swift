@@ -50,8 +50,8 @@ package struct Reply: Sendable {
     package let id: UInt64
     package let connection: PeerConnection
 
-    /// Whether the requester can handle tags that it did not ask for. A legacy peer (commit a5176cb) cannot, because it treats the response
-    /// as a miss if the tags do not fit its older format.
+    /// Whether the requester accepts tags that it did not ask for. A legacy peer (commit a5176cb) does not. It uses an older format for
+    /// tags, and treats a response as a miss if the response's tags do not fit that format.
     package var acceptsTags: Bool { !connection.record.hasLegacyTags }
 
     package func reject(_ status: ResponseStatus) { send(.rejected(status)) }

@@ -4,8 +4,8 @@ package enum PeerCounter: Int, CaseIterable, Sendable {
     case peerRequests, peerErrors
     /// Writes sent to replicas, and writes dropped because the queue was full or there was no connection.
     case copiesSent, copiesDropped
-    /// Near-cache invalidations that were sent, received, or detected as missing. `sharersDisplaced` counts the keys that were invalidated
-    /// because the owner had no room left to track which peers keep them in a near cache.
+    /// Near-cache invalidations that were sent, received, or detected as missing. An owner tracks which peers have each key in their near
+    /// caches. If it has no room left to track a key, it invalidates the key and counts it in `sharersDisplaced`.
     case invalidationsSent, invalidationsReceived, invalidationGaps, sharersDisplaced
     /// Acknowledged writes that did not fit in the journal, and journal entries that were replayed to a new owner.
     case journalOverflows, journalReplays

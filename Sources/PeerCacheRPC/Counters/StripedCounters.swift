@@ -53,7 +53,6 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
     @inlinable
     package func add(_ name: Name, _ count: UInt64 = 1) { storage.add(name, count) }
 
-    /// Returns the counter's total, in O(stripes).
     package func value(_ name: Name) -> UInt64 { storage.value(at: name.rawValue) }
 }
 

@@ -18,7 +18,7 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
         storage.add(at: start + width - 1, UInt64(max(0, nanoseconds)))
     }
 
-    /// Records the time elapsed since `startedAt`, a reading of the monotonic clock.
+    /// Records the time that has elapsed since `startedAt`, which is a reading of the monotonic clock.
     package func record(_ series: Series, since startedAt: Int64) {
         record(series, nanoseconds: ClusterClock.monotonicNanoseconds &- startedAt)
     }

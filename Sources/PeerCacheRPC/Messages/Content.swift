@@ -31,7 +31,7 @@ package enum Content: Sendable {
         }
     }
 
-    /// Whether the key has no value once this content is stored.
+    /// Whether storing this content leaves the key without a value.
     package var isRemoval: Bool { if case .value = self { false } else { true } }
 }
 
@@ -81,7 +81,6 @@ package struct FoundValue: Sendable {
         (self.source, self.isCacheable, self.tags) = (source, isCacheable, tags)
     }
 
-    /// The remaining TTL as a duration, or `nil` if the value does not expire.
     package var ttl: Duration? { ttlMilliseconds.map(Duration.init(milliseconds:)) }
 
     package func withTags(if isWanted: Bool) -> FoundValue {

@@ -27,11 +27,13 @@ package enum Request: Sendable {
     // MARK: Writes
 
     /// Stores the content at the key's owner, which gives the write its stamp. Returns `written` or `superseded`.
-    /// - Parameter fence: When the caller's last unanswered write began. The owner refuses delayed writes that began at or before then.
+    /// - Parameter fence: The start time of the caller's last write that got no response. That write may still arrive and overwrite newer
+    ///   data, so the owner rejects every write that began at or before this time.
     case write(start: Stamp, fence: Stamp, usesNear: Bool)
     /// Writes the ``WirePairs`` of the body. Returns `writtenMany`.
     case writeMany(start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool)
-    /// Removes a key whose entry is older than the stamp of a write that the key's previous owner acknowledged. Returns `written`.
+    /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that the key's previous owner acknowledged.
+    /// Returns `written`.
     case removeOlder(than: Stamp)
     /// Reads a key without loading it, usually to update it. Returns `versionedValue`.
     case readForUpdate(isReadOnly: Bool, wantsUpdateLock: Bool)
@@ -50,9 +52,9 @@ package enum Request: Sendable {
 
     /// Stores the content at a replica, under the owner's stamp. Returns `applied`.
     case replicate(Stamp)
-    /// Reports to a replica which keys the owner has served. The body contains the hashes of a ``RecentReads/Notice``.
+    /// Tells a replica which keys have been read at the owner. The body contains the key hashes of a ``RecentReads/Notice``.
     case reportReads
-    /// Reads the receiver's replication progress. Returns `clock` once the receiver has handled all earlier requests.
+    /// Asks how far the receiver has replicated its writes. The receiver handles all earlier requests first, and then returns `clock`.
     case readClock
     /// Renews the sender's ``OwnershipLease``. Returns `ok`.
     case renewLease
@@ -78,19 +80,19 @@ package enum Request: Sendable {
     case quorumStore(QuorumSizes?, placement: UInt64, Stamp)
     /// Fences a voter, so that it stops voting under its earlier placements. ``PayloadEncoder`` encodes the bodies.
     case seal(placement: UInt64)
-    /// Locks and reads the ``WireKeys`` of the body for a transaction. With the token 0, it only reads them.
+    /// Locks and reads the ``WireKeys`` of the body on behalf of a transaction. If `token` is 0, the keys are read without being locked.
     case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, quorumSizes: QuorumSizes? = nil)
     /// Releases a transaction's locks on the ``WireKeys`` of the body.
     case unlock(token: UInt64)
-    /// Returns `ok` if none of the ``WireKeys`` of the body is locked for writing or has been written since the stamp.
+    /// Checks the ``WireKeys`` of the body for conflicts. Returns `ok` if no key is locked for writing or was written after the stamp.
     case validate(since: Stamp)
-    /// Tells a key's owner that another region has written the key. The owner removes its value unless that value matches `digest`. A
-    /// nonzero `expected` asks the owner to store the content instead, if the key still has that stamp. Returns `invalidated`.
+    /// Tells a key's owner that another region has written the key. The owner removes its value unless that value matches `digest`. If
+    /// `expected` is nonzero and is still the key's stamp, the owner stores the message's content instead. Returns `invalidated`.
     case invalidateFromRegion(digest: UInt64, expected: Stamp)
     /// Drops the entries of the ``BucketSet`` in the body, because another region may have written them. Returns `ok`.
     case invalidateBuckets(placement: UInt64)
-    /// A leaving peer sends this to hand off the buckets (a ``BucketSet``) that it has not yet invalidated in another region. The region's
-    /// name is sent in place of the cache name. Returns `ok`.
+    /// Hands off a leaving peer's dirty buckets (a ``BucketSet``), which are the buckets that still have to be invalidated in another
+    /// region. The region's name is sent in place of the cache name. Returns `ok`.
     case handOffDirtyBuckets
 
     /// Specifies which side runs the loader if the key is missing.
@@ -106,7 +108,7 @@ package enum Request: Sendable {
 package struct RemovalScope: Sendable {
     /// The receiver acknowledges the removal only if its placement has this digest. Zero accepts any placement.
     package let placement: UInt64
-    /// Whether the removal came from another region. That region notifies the remaining regions itself.
+    /// Whether the removal came from another region. If so, the receiver does not forward it, because its origin notifies all regions.
     package let isFromRegion: Bool
 
     package init(placement: UInt64 = 0, isFromRegion: Bool = false) { (self.placement, self.isFromRegion) = (placement, isFromRegion) }

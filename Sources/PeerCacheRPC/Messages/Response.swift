@@ -8,7 +8,7 @@ package enum Response: Sendable {
     case value(FoundValue, nearNumber: UInt64 = 0, miss: WireMiss? = nil)
     /// The ``WireItems`` of a `getMany`.
     case values(ByteBuffer, nearNumber: UInt64)
-    /// The key has no value. `known` is the latest stamp with which it was removed or evicted.
+    /// The key has no value. `known` is the key's latest known stamp, which comes from its removal or eviction.
     case absent(known: Stamp = .zero, miss: WireMiss? = nil)
     /// The key is not stored and the receiver cannot load it, or the receiver does not know the cache.
     case noLoader(miss: WireMiss? = nil)
@@ -21,7 +21,7 @@ package enum Response: Sendable {
     case superseded(Stamp)
     /// The result of a `writeMany`. `skipped` has one byte per key, which is 1 if the caller must write that key separately.
     case writtenMany(skipped: ByteBuffer, firstStamp: Stamp)
-    /// The result of storing a write at a replica or voter. The write already had its stamp when it arrived.
+    /// The result of storing a write at a replica or voter. The sender has already given the write its stamp.
     case applied(ResponseStatus, Stamp = .zero)
     /// The responding peer has replicated all of its writes up to this clock reading.
     case clock(replicatedThrough: UInt64)
@@ -81,10 +81,10 @@ package struct VersionedValue: Sendable {
         (self.found, self.latestKnownStamp, self.updateLock) = (found, latestKnownStamp, updateLock)
     }
 
-    /// A placeholder for the expected stamp of a write that relies on a lock and may overwrite any value. No key ever has this stamp, so if
-    /// the lock is lost, the stamp comparison fails and the write is rejected.
+    /// The expected stamp of a locked write that replaces the key's value, whatever that value is. The owner accepts such a write only
+    /// while the caller holds the lock. Without the lock, the owner compares stamps and rejects the write, because no key has this stamp.
     package static let overwriteStamp = Stamp(clock: .max, origin: .max)
 
-    /// Whether the write overwrites any value. Such a write is propagated to other regions, like a `set`.
+    /// Whether the write replaces the key's value regardless of what it was. Such a write is propagated to other regions, like a `set`.
     package var isOverwrite: Bool { latestKnownStamp == Self.overwriteStamp }
 }
