@@ -12,8 +12,8 @@ public struct Everywhere<Value: Sendable>: Sendable {
     /// `settings.value.showsPrices` copies only that field, and retains only the references within it.
     @inlinable
     public var value: Value {
-        // `_read` yields the value in place, while the object that holds it is pinned. Swift copies the value and ends this access before
-        // the caller's code continues, so the object cannot stay pinned during user code or across a suspension.
+        // `_read` yields the value in place, while the object that holds the value is pinned. Swift copies the value and ends this access
+        // before the caller continues. The object is therefore never pinned during user code or across a suspension.
         _read {
             let hit = reader.enter()
             defer {
@@ -40,15 +40,15 @@ public struct Everywhere<Value: Sendable>: Sendable {
         try await PeerCacheError.converting { try await storage.waitUntilLoaded(timeout: timeout) }
     }
 
-    /// Loads the value in this process, and returns once every instance has it or a newer one. Call this on one instance after changing the
-    /// data that the loader reads.
+    /// Loads the value in this process, and returns when every instance has this value or a newer one. Call this on one instance after
+    /// changing the data that the loader reads.
     ///
-    /// It does not wait for a running refresh. Calls made during another reload share the next load, which starts within one second.
+    /// This does not wait for a running refresh. If a reload is running, further calls share one load, which starts within a second.
     /// - Throws: The loader's error, or `.loadTimedOut` after 60 s. In both cases the previous value remains. Throws `.indeterminate` if an
     ///   instance does not acknowledge within 15 s. That instance gets the value once it is reachable. Also throws `.indeterminate` if an
-    ///   instance uses a different type or codec, and therefore loads its own value. Throws `.invalidConfiguration` for invalid parameters,
-    ///   and on an observer, which cannot distribute a value. Also `.valueTooLarge`, `.encodingFailed`, `.overloaded`, `.notRunning` and
-    ///   `.shuttingDown`. After a `CancellationError`, the load continues.
+    ///   instance uses a different type or codec, and therefore loads its own value. Throws `.invalidConfiguration` if a parameter is
+    ///   invalid or this process is an observer, which cannot distribute a value. Also `.valueTooLarge`, `.encodingFailed`, `.overloaded`,
+    ///   `.notRunning` and `.shuttingDown`. After a `CancellationError`, the load continues.
     public func reload() async throws { try await PeerCacheError.converting(storage.reload) }
 }
 

@@ -18,7 +18,7 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     @usableFromInline
     struct Hit {
         @usableFromInline let object: UnsafeRawPointer
-        /// The record that tells writers that this read is in progress. It is nil if no record was free, so `object` was retained instead.
+        /// The record that tells writers about this read. If no record was free, this is nil and `object` is retained instead.
         fileprivate let epochRecord: NearReaders.ReaderSlot?
     }
 

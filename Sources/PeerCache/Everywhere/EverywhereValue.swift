@@ -8,24 +8,24 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     struct Content: Sendable {
         let bytes: ByteBuffer
         let object: any AnyObject & Sendable
-        /// The ``ValueSchema`` fingerprint of the bytes, as this instance decodes them.
+        /// The ``ValueSchema`` fingerprint of the value that this instance decodes from `bytes`.
         let schema: UInt64
     }
     private struct State: Sendable {
         var machine: EverywhereMachine
         /// The newest known value, which this instance sends to other instances.
         var latest: Content?
-        /// The ``ValueSchema`` fingerprint of `latest` on the instance that loaded it.
+        /// The ``ValueSchema`` fingerprint of `latest`, computed by the instance that loaded the value.
         var loadedSchema: UInt64 = 0
         /// The sequence number and the error of the last failed load.
         var failure: (number: UInt64, error: any Error)?
         var hasFailed = false
         /// The tasks of the running loads, by load number.
         var tasks: [UInt64: UInt64] = [:]
-        /// The number of callers that have stopped waiting for this peer to join its cluster, and need the first value to be loaded now.
+        /// The number of callers that need the first value now. They have given up waiting for this peer to join its cluster.
         var urgentWaiters = 0
-        /// When to stop waiting for the first local load, in monotonic nanoseconds. From then on, readers get the value that another
-        /// version of the application loaded, even though it may lack some properties.
+        /// The deadline for this instance's first load, in monotonic nanoseconds. If the load misses the deadline, readers get a value that
+        /// another version of the application loaded, even though that value may lack some properties.
         var fallbackAt: Int64?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
@@ -85,10 +85,10 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         return nil
     }
 
-    /// The stamp of the value that readers see, or zero if that is the initial one.
+    /// The stamp of the value that readers see, or zero if they still see the initial value.
     var stamp: Stamp { state.withLock { $0.machine.visibleStamp } }
 
-    /// The age of the value that readers see, or nil if that is the initial one.
+    /// The age of the value that readers see, or nil if they still see the initial value.
     var ageMilliseconds: UInt64? {
         let stamp = stamp
         return stamp > .zero ? cluster.ageMilliseconds(of: stamp) : nil
@@ -177,8 +177,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         // Start the task under the lock, so that it cannot finish before it is registered.
         let isStarted = state.withLock { state in
             state.tasks[number] = loaders.start { [self] in
-                // Take the stamp inside the task, because the task may start late. With an earlier stamp, this result could lose to a load
-                // that read older data. The stamp must also exceed that of the current value, so that the result replaces it.
+                // Take the stamp inside the task, because the task may start late. If the stamp were older, a load that read older data
+                // could replace this load's result. The stamp must also exceed the current value's stamp, or the result would be rejected.
                 let localStamp = self.state.withLock { $0.machine.latestStamp }
                 let stamp = cluster.makeStamp(above: localStamp)
                 do { self.handleLoadResult(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
@@ -218,7 +218,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         step()
     }
 
-    /// Logs the first of a series of load failures. If readers have no loaded value yet, serves one from another application version.
+    /// Logs the first of a series of load failures. If readers still see the initial value, serves a value from another app version.
     private func fallBackAndWarn() {
         retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.latest.map { publish($0.object) } : nil })
         let error: (any Error)? = state.withLock { state in
@@ -231,9 +231,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
     }
 
-    /// Stores a value as the latest one, if the state machine accepts it. If this replaces the object that readers see, returns the old
+    /// Stores a value in `latest`, if the state machine accepts the value. If this replaces the object that readers see, returns the old
     /// object, which the caller must pass to ``retire(_:)`` after unlocking.
-    /// - Parameter schema: The value's fingerprint on the instance that loaded it.
+    /// - Parameter schema: The value's fingerprint, computed by the instance that loaded the value.
     private func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
         guard state.machine.accept(stamp, isComplete: schema == content.schema) else { return nil }
         (state.latest, state.loadedSchema) = (content, schema)
@@ -290,7 +290,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         return .incompatible
     }
 
-    /// Handles another instance's stamp, and fetches its value if that is newer. Called on the connection's event loop.
+    /// Handles a stamp from another instance, and fetches that instance's value if it is newer. Runs on the connection's event loop.
     func handleComparison(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
         guard type == self.typeFingerprint, failure == nil else { return reply.reject(.incompatible) }
         guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
@@ -308,7 +308,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let (result, bytes, schema, localStamp) = state.withLock { state in
             Self.updateMembership(cluster.routing, &state.machine)
             let localStamp = state.machine.latestStamp
-            // An observer accepts no requests, so a newer value cannot be fetched from it.
+            // Observers accept no requests, so this instance cannot fetch a newer value from an observer. Treat such a value as equal.
             let result: EverywhereMachine.ComparisonResult =
                 reply.connection.role == .observer
                 ? localStamp > stamp ? .newer : .same(isAcknowledged: true)
@@ -361,8 +361,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
         try await cluster.lifecycle.waitUntilStarted()
-        // If a value from another instance has replaced our result, load once more with a higher stamp. If that instance's clock is ahead,
-        // its value may have been loaded before ours despite its later stamp.
+        // If another instance's value has replaced our result, load once more, which gives our result a higher stamp. This is needed
+        // because the other instance's clock may be ahead. Its value can then have the higher stamp although it was loaded first.
         var confirmationTime = Self.ackTimeoutNanoseconds
         if try await loadClusterWide(within: &confirmationTime) { _ = try await loadClusterWide(within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
@@ -385,7 +385,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let (succeeded, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
         guard let succeeded, !isStopped() else { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
         guard succeeded else {
-            // Report the error of this load, or of a later load that has failed since.
+            // Report the error of this load. If a later load has also failed, report that load's error instead.
             if let failure, failure.number >= number { throw failure.error }
             throw PeerCacheError(.indeterminate, "The loader of \"\(name)\" did not produce a value.")
         }

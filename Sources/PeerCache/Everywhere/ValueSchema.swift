@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 
 /// Computes a fingerprint of the stored properties in a value, at any depth.
 ///
-/// If a deploy adds an optional property, the new version decodes the old version's values without an error, and the property is nil. To
+/// If a deploy adds an optional property, new instances decode values from old instances without an error, but the property is nil. To
 /// reveal such incomplete values, the instance that loads an ``Everywhere`` value sends this fingerprint with it. The sender and the
 /// receiver both compute the fingerprint from the decoded value, so the results differ only if their types differ.
 struct ValueSchema {
@@ -12,7 +12,7 @@ struct ValueSchema {
     private var exhaustedTypes: Set<ObjectIdentifier> = []
     /// The types whose properties are in `properties`.
     private var recordedTypes: Set<ObjectIdentifier> = []
-    /// The visited objects. A mirror may create temporary objects, so retain them to keep a new object from reusing a visited address.
+    /// The visited objects. They are retained because a mirror may create temporary objects, whose addresses could otherwise be reused.
     private var objects: [ObjectIdentifier: AnyObject] = [:]
 
     private static let depthMax = 64
@@ -24,7 +24,7 @@ struct ValueSchema {
         return schema.properties.reduce(0, &+)
     }
 
-    /// Records a value's properties. Returns true if other values of the same type cannot reveal any further properties.
+    /// Records a value's properties. Returns true if this value has revealed all properties that any value of its type can have.
     private mutating func visit(_ value: Any, depth: Int) -> Bool {
         let type = ObjectIdentifier(Swift.type(of: value))
         if exhaustedTypes.contains(type) { return true }

@@ -5,7 +5,7 @@ extension ByteCache {
     /// Whether the cache is strict, in which case it supports only reads and plain writes.
     package var isStrict: Bool { cache.options.quorumSizes != nil }
 
-    /// Throws the error of ``change(_:_:)`` if the cache is strict.
+    /// Throws if the cache is strict. The error is the same one that ``change(_:_:)`` throws in a strict cache.
     package func rejectIfStrict() throws { if isStrict { throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache) } }
 
     /// Locks keys and reads them without running loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
@@ -43,8 +43,8 @@ extension ByteCache {
             let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
             return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
         }
-        // Make up to three short attempts, which together outlast a lock held by a stalled peer. A lock's expiry depends on its deadline,
-        // so with one long attempt our own lock would block other callers for a long time if we stalled.
+        // Make up to three short attempts, which together outlast a stalled peer's lock. We avoid one long attempt, because a lock expires
+        // only after its deadline. If we stalled, a lock with a distant deadline would block other callers for a long time.
         var locked: LockedKeys?
         for attemptsLeft in (0..<3).reversed() where locked == nil {
             do { locked = try await attempt() } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
@@ -53,7 +53,7 @@ extension ByteCache {
         return try await write()
     }
 
-    /// Runs the reads of one command under a shared deadline, unless the cache has a loader.
+    /// Runs the reads of one command under a shared deadline. If the cache has a loader, there is no deadline.
     package func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
         await Deadline.limit(to: cache.readDeadline(keyCount: keyCount), body)
     }
@@ -66,17 +66,17 @@ extension ByteCache {
         try await Deadline.limit(to: deadline, body)
     }
 
-    /// The cluster's current time. Any request sent afterwards advances the owner's clock, so that owner's later writes get higher stamps.
+    /// The cluster's current time. An owner that gets a request from this peer afterwards gives its next writes higher stamps than this.
     package var now: Stamp { Stamp(clock: cache.cluster.clock.reading(), origin: .max) }
 
-    /// Returns whether the keys are unchanged since `stamp`. If so, the values read since then form a consistent snapshot.
+    /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.
     ///
     /// Owners that are unreachable or run a version without locks are skipped, because locking their keys would fail too. The result is
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
         guard untyped.votes == nil, await validate(keys.map(untyped.key), since: stamp, untyped) else { return false }
-        // The placement must be unchanged too. If an owner has just left, we did not check it, and a replica may have served the read.
+        // Also check that the placement is unchanged. If an owner just left, `validate` skipped it, and a replica may have served the read.
         return !untyped.writes.gate.hasChanged(since: stamp)
     }
 
@@ -92,8 +92,8 @@ extension ByteCache {
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
-                        // Wait for a full request timeout, even past the command's deadline. An owner that times out is assumed to have
-                        // failed and is skipped, so a short timeout could skip a healthy owner.
+                        // Wait for a full request timeout, even past the command's deadline. We skip any owner that times out, so a shorter
+                        // timeout could make us skip a healthy owner.
                         let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
                         let message = untyped.message(.validate(since: stamp), body: batch.encoded)
                         switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {

@@ -4,7 +4,7 @@ internal import PeerCacheEngine
 struct LockServer: Plugin {
     let callers: RemoteCallers
 
-    /// The longest that a caller may ask to wait for a lock. This also bounds how long the lock lasts before it expires.
+    /// The longest time that a request may wait for a lock. A lock's expiry follows from this wait, so this also bounds its lifetime.
     private static let lockWaitMillisecondsMax: UInt64 = 60_000
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
@@ -17,7 +17,7 @@ struct LockServer: Plugin {
                 withValues: wantsValues, request)
         case .unlock(let token):
             guard let (request, keys) = accept(message, isForOwner: false, isStrict: nil) else { break }
-            // Abort the transaction's pending lock requests. Otherwise one could lock these keys later, and nothing would release them.
+            // Abort the transaction's pending lock requests. Otherwise they could lock the keys after this unlock and never release them.
             request.cache.updateQueue.abortRequests(of: token)
             for key in keys { request.cache.updateQueue.release(key.bytes, token) }
             message.reply.send(.ok)

@@ -27,7 +27,7 @@ package struct LockedKeys: Sendable {
         package var valueBytesMax: Int
         /// The peer that granted the lock. It is nil in a strict cache, where several voters grant it.
         fileprivate var owner: PeerID?
-        /// Where a strict cache found the value.
+        /// The source that served the value. It is set only in a strict cache.
         fileprivate var source = ValueSource.absent
     }
 
@@ -38,16 +38,16 @@ package struct LockedKeys: Sendable {
     /// placement change may be waiting for them.
     private struct Refused: Error {}
 
-    /// How long after the deadline of ``ByteCache/lock(_:_:valueBytesMax:until:)`` a caller may still begin to write. This is half of the
-    /// time until the locks expire, which leaves the other half for completing the writes.
+    /// How long after its lock deadline (see ``ByteCache/lock(_:_:valueBytesMax:until:)``) a caller may still begin to write. Locks outlive
+    /// the deadline by a grace period. This limit is half of that period, which leaves the other half for completing the writes.
     package static let commitNanosecondsMax = KeyLock.graceNanoseconds / 2
 
     package private(set) var entries: [[UInt8]: Entry] = [:]
     private let cache: UntypedCache
     private let lock: KeyLock
-    /// The keys that each peer may have locked, including those of requests that got no reply.
+    /// The keys that we have asked each peer to lock. If a request got no reply, its keys are still listed, because they may be locked.
     private var requestedKeys: [PeerID: Set<[UInt8]>] = [:]
-    /// The monotonic time and the cluster's time before the first lock was requested.
+    /// The monotonic time and the cluster's time, both taken just before the first lock request.
     private let start: (nanoseconds: Int64, stamp: Stamp)
     private var cluster: Cluster { cache.cluster }
 
@@ -151,7 +151,7 @@ package struct LockedKeys: Sendable {
             }
             return found
         }
-        // Fail if the lock's lease expired during the reads, because other commands may have written the keys since.
+        // Fail if the lock expired during the reads, because other commands may then have written the keys.
         guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else { throw timeoutError }
         let now = cluster.now
         for case (let index, let found?) in values {
@@ -206,7 +206,7 @@ package struct LockedKeys: Sendable {
     /// Records a hit or a miss for each key of a strict cache, because reading the keys under a lock does not update those metrics.
     package func countReads() { for (key, entry) in entries { cache.recordRead(cache.key(key), entry.source) } }
 
-    /// Releases the remaining locks without waiting for a reply, because a lock also ends when its lease expires or its connection closes.
+    /// Releases the remaining locks. No reply is needed, because a lock also ends when its lease expires or its connection closes.
     /// - Parameter retained: The keys to leave locked. Each of them is unlocked when it is written.
     package func release(except retained: Set<[UInt8]> = []) {
         for (owner, keys) in requestedKeys { release(keys.subtracting(retained).map(cache.key), at: owner) }
@@ -222,7 +222,7 @@ package struct LockedKeys: Sendable {
 
     // MARK: Writing
 
-    /// The deadline that all writes of the transaction share, including the second attempts after a lost lock.
+    /// The deadline for all writes of the transaction. It also applies to writes that are retried after a lock was lost.
     private var writeDeadline: Int64 { lock.deadline + max(cluster.callTimeout, KeyLock.graceNanoseconds) }
 
     /// Writes a locked key and releases its lock.
@@ -251,7 +251,7 @@ package struct LockedKeys: Sendable {
         return true
     }
 
-    /// Writes a key whose lock was lost, as a compare-and-set.
+    /// Uses a compare-and-set to write a key whose lock was lost.
     ///
     /// Write all keys that are still locked first. This call may wait for the key to move to a new owner, and that move may in turn be
     /// waiting for the remaining locks.
@@ -261,11 +261,11 @@ package struct LockedKeys: Sendable {
             return
         }
         func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
-            // Write only if the key's stamp is unchanged. Even if the key already has the state that we want, that does not prove that our
-            // unacknowledged `writeIfLocked` succeeded, because another client may have made the same change.
+            // Write only if the key's stamp is unchanged. If the key already has the value that we want, we still cannot report success.
+            // Another client may have written that value, and our unacknowledged `writeIfLocked` may have failed.
             if found?.stamp == entry.cached?.stamp { return (.write(content, preserving: preserved), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
-            // The old value has expired. A new value that inherits its expiry would be expired too, so such a value is not written.
+            // The old value has expired. If the new value inherits that expiry, it has expired too, so skip the write.
             return (preserved.isEmpty ? .write(content) : .keep, true)
         }
         if try await Deadline.limit(to: writeDeadline, { try await PeerCacheError.converting { try await cache.change(bytes, decide) } }) {

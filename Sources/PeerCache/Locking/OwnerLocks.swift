@@ -6,16 +6,16 @@ struct OwnerLocks {
 
     private var cluster: Cluster { cache.cluster }
 
-    /// Locks keys in the given order and reads them. Stops early if a key cannot be locked in time, if a placement change is pending, or
-    /// once the result fills one reply.
+    /// Locks keys in the given order and reads them. Stops early if a key cannot be locked in time, if a placement change is pending, or if
+    /// the result fills one reply.
     /// - Parameters:
     ///   - lock: The lock to take, or nil to read the keys without locking them.
     ///   - byteCount: Returns the number of bytes that a value adds to the result.
     /// - Returns: The states of the keys that were read. The result is empty unless this peer serves all of `keys`.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [VersionedValue] {
         var values: [VersionedValue] = [], bytes = 0
-        // Check every key, without stopping at the first failure. If a key's slot is still being transferred to this peer, the check
-        // prioritizes that transfer, so the caller does not have to retry once per slot.
+        // Check every key instead of stopping at the first failure, because the check also prioritizes the transfer of a key's slot to this
+        // peer. All missing slots are then fetched together, so the caller does not have to retry once per slot.
         let routing = cluster.routing
         guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
         for key in keys {

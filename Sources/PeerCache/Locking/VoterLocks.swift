@@ -1,12 +1,12 @@
 internal import PeerCacheEngine
 
-/// Takes and awaits the key locks of a strict cache, on behalf of ``LockedKeys`` and single-key commands (`Protocol.md, "Key locks"`).
+/// Takes or waits for key locks in a strict cache. ``LockedKeys`` and single-key commands use it (`Protocol.md, "Key locks"`).
 ///
-/// A key is locked at each of its voters (replicas) that is reachable. Every read or write quorum overlaps every write quorum, so two
-/// conflicting commands meet at one voter at least, even if another voter is down or has just been replaced. The locks carry no data, and
-/// the quorum protocol ignores them.
+/// A key is locked at each of its voters (replicas) that is reachable. Every read or write quorum overlaps every write quorum, so at least
+/// one voter sees both of two conflicting commands. This holds even if another voter is down or has just been replaced. The locks carry no
+/// data, and the quorum protocol ignores them.
 struct VoterLocks: Sendable {
-    /// The minimum number of peers at which a key is locked. With fewer, two peers that join at once could replace all of the lock holders.
+    /// A key is locked on at least this many peers. With fewer, two peers that join together could replace every peer that has the lock.
     private static let votersMin = 3
     /// How long a read waits for a voter. An ordinary transaction's locks expire before this time is up.
     private static let readTimeout = RequestTimeout(.seconds(6))
@@ -33,7 +33,7 @@ struct VoterLocks: Sendable {
         return groups.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// Locks keys at one peer, but skips a peer that is unreachable, is starting or stopping, or runs a version without these locks.
+    /// Locks keys at one voter. The voter is skipped if it is unreachable, starting, stopping, or runs a version without these locks.
     /// - Returns: False if the lock's deadline has passed.
     func acquire(_ keys: [HashedKey], at voter: PeerID, _ lock: KeyLock) async throws -> Bool {
         if voter == cluster.me { return await cache.updateQueue.acquire(keys, lock) }
