@@ -1,12 +1,12 @@
 package import PeerCacheEngine
 
 /// Synchronous operations on keys that this peer owns. Code on an event loop uses them, because starting a task would cost more than the
-/// operation itself. They work only in primary-backup caches. A write also requires that the key has no other replica to wait for, and that
+/// operation itself. They work only in primary-backup caches. A write can be synchronous only if this peer is the key's only replica and
 /// the cache has no tier (backing store).
 extension ByteCache {
-    /// Calls `body` with a key's value and returns true, or returns false if the key has no value. Returns nil if the read cannot be done
+    /// Calls `body` with a key's value and returns true. Returns false if the key has no value. Returns nil if the read cannot be done
     /// synchronously, in which case the caller must use ``get(_:)``.
-    /// - Parameter body: Receives the value. It may run under the store's lock, so it must not use the cache.
+    /// - Parameter body: Receives the value. The closure may run under the store's lock, so it must not use the cache.
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard let untyped = synchronousCache(key), !untyped.updateQueue.blocksRead(of: key) else { return nil }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
@@ -31,14 +31,14 @@ extension ByteCache {
         return isCached
     }
 
-    /// Stores a value. If that cannot be done synchronously, changes nothing and returns false, and the caller must use ``set(_:_:ttl:)``.
+    /// Stores a value. Returns false and changes nothing if that cannot be done synchronously. The caller must then use ``set(_:_:ttl:)``.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let untyped = synchronousCache(key), untyped.backingStore == nil, value.readableBytes <= untyped.cluster.valueBytesMax else {
             return false
         }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
         guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
-        // Another peer may have become a replica since the check above. That peer is still sent the value, but we do not wait for it.
+        // If another peer has just become a replica, `writeNow` still sends it the value, but we do not wait for an acknowledgement.
         switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: ttl ?? defaultTTL, isFill: false)), to: key).step {
         case .replicate, .superseded: break
         default: return false
@@ -54,10 +54,10 @@ extension ByteCache {
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
         guard let untyped = synchronousCache(key), untyped.backingStore == nil else { return nil }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key), owner = untyped.owner
-        // Limit the retries, because other threads could win every time. Also give up if other updates of the key are already queued.
+        // Limit the retries, because other threads could write the key first every time. Also give up if the key has queued updates.
         for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
             let knownStamp = untyped.knownStamp(key)
-            // The key's slot must have been transferred to this peer completely.
+            // Give up if the key's slot is still being transferred to this peer, or if the key has other replicas.
             guard untyped.replicator.isServing(key.hash), owner.otherReplicas(key.hash).isEmpty else { return nil }
             let found = untyped.storedValue(key)
             // Running `decide` on a large value would block the event loop.

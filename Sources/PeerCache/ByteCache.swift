@@ -2,8 +2,8 @@ package import PeerCacheEngine
 
 /// An untyped cache of byte keys and byte values, for protocol adapters and tools that cannot use the typed API.
 ///
-/// A `ByteCache` shares its entries with the typed caches of the same name on all peers. It sees their keys and values in encoded form, for
-/// example as UTF-8 or JSON. If the name is later registered with types, the options and loader of that registration apply. If the cache
+/// A `ByteCache` shares its entries with the typed caches of the same name on all peers. It sees keys and values in encoded form, such as
+/// UTF-8 or JSON. If this process later registers a typed cache with that name, the typed cache's options and loader apply. If the cache
 /// uses source versions (`ValueCodec.versioned(by:)`), operations throw `.incompatibleCache`, because each stored value is prefixed with
 /// its version.
 ///
@@ -27,7 +27,7 @@ package struct ByteCache: Sendable {
         case keep, remove
         /// Stores a value. If `ttl` is nil, the handle's default applies.
         case store(ByteBuffer, ttl: Duration?, tags: ValueTags = .empty)
-        /// Replaces the value and keeps its expiry. If the key has no value, the new one does not expire.
+        /// Replaces the value and keeps its expiry. If the key has no value yet, the new value never expires.
         case replace(ByteBuffer)
 
         /// Returns the write that applies this change. `defaultTTL` is used for a value that is stored without a time to live.
@@ -45,7 +45,7 @@ package struct ByteCache: Sendable {
     private let initialCache: UntypedCache
     /// The time to live of values that are stored without one.
     package var defaultTTL: Duration?
-    /// The underlying cache. It is looked up on every use, because a typed registration of the same name replaces it.
+    /// The underlying cache. It is looked up on every use, because registering a typed cache with the same name replaces it.
     var cache: UntypedCache { caches[initialCache.name] ?? initialCache }
 
     /// Creates a handle that does not use the near cache. `options.ttl` becomes the handle's default time to live. The other options are

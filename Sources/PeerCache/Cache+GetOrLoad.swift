@@ -6,10 +6,10 @@ extension Cache {
     /// Use this if loading needs something that only the caller has. `load` runs in the caller's task, with its actor and task-local
     /// values, and never after this call has returned. Cache reads inside it bypass the near cache.
     ///
-    /// Only one load per key runs in the cluster, and concurrent callers share its result. If the caller that is loading is cancelled or
-    /// dies, another caller's closure takes over. If a closure runs for more than half of ``CacheOptions/loadTimeout``, a second caller's
-    /// closure starts in parallel. If the key is written or removed during the load, the loaded value is not stored. If `load` returns nil
-    /// in a cancelled task, the other callers do not receive that nil.
+    /// Only one caller in the cluster runs `load` for a key, and concurrent callers share the result. If that caller is cancelled or dies,
+    /// a waiting caller runs its own closure. If `load` takes more than half of ``CacheOptions/loadTimeout``, a second caller also starts
+    /// its closure. If the key is written or removed during the load, the loaded value is not stored. If `load` returns nil in a cancelled
+    /// task, the other callers do not receive that nil.
     ///
     /// - Throws: The errors of ``get(_:)``. If this call's `load` throws, its error is rethrown unless an expired value can be served.
     @inlinable
@@ -60,7 +60,7 @@ extension Cache {
             }
             throw error
         }
-        // If the task was cancelled, do not share a nil result. A closure that uses `try?` returns nil then, even if the key exists.
+        // Do not share a nil result from a cancelled task. If the closure uses `try?`, cancellation yields nil even for an existing key.
         _ = await untyped.end(lease, of: key, loaded.value == nil && Task.isCancelled ? .abandoned : .loaded(result))
         return loaded.value
     }

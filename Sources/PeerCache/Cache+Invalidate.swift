@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// Removals that never throw, for values that have changed in the data source.
+/// Methods that remove values after a change in the data source. These methods never throw.
 extension Cache {
     /// Removes the value of a key that has changed in the data source. Call it after the commit:
     ///
@@ -10,12 +10,12 @@ extension Cache {
     /// ```
     ///
     /// This method waits for the key's owner, like ``remove(_:)``. If the owner does not acknowledge within the request timeout, for
-    /// example because its machine has failed, this peer retries in the background until the owner or its successor acknowledges. Once the
+    /// example because its machine has failed, this peer retries in the background until the owner or its successor acknowledges. After the
     /// call returns, this process never reads the old value, even if the task was cancelled. Other processes can read the old value until
-    /// the removal is acknowledged. If this process exits before that, the old value can remain until it expires.
+    /// the removal is acknowledged. If this process exits first, the old value can remain until it expires.
     ///
-    /// A retry can also remove a value that was written in the meantime, so use ``remove(_:)`` for values that exist only in the cache. If
-    /// pending invalidations need more than `memory / 16` bytes, the affected caches are emptied on all peers instead.
+    /// A retry can also remove a value that was written after this call, so use ``remove(_:)`` for values that exist only in the cache. If
+    /// the queue of retries outgrows `memory / 16` bytes, this peer empties the affected caches on all peers instead.
     public func invalidate(_ key: Key) async {
         let bytes = key.keyBytes
         try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(bytes) }
@@ -30,8 +30,8 @@ extension Cache {
         }
     }
 
-    /// Removes the values that have a tag, as ``removeAll(tagged:)`` does, but never throws. If a member does not acknowledge the removal,
-    /// this peer retries it, and its own reads do not return the old values in the meantime.
+    /// Removes the values that have a tag, like ``removeAll(tagged:)``, but never throws. If a member does not acknowledge the removal,
+    /// this peer retries it. In the meantime, reads on this peer do not return the old values.
     public func invalidate(tagged tag: String) async { await invalidate(taggedAnyOf: [tag]) }
 
     /// Removes the values that have at least one of the tags, as ``invalidate(tagged:)`` does for one tag. The whole call takes one request

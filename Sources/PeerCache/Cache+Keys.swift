@@ -16,9 +16,9 @@ extension Cache {
     /// A key that is cached throughout the scan is listed at least once, even while peers join and leave. A key that is added, removed or
     /// evicted during the scan may be omitted. Reusing a cursor can list a key twice.
     ///
-    /// Each page costs one request to every member, or a few during a handoff. In a strict cache, an extra request is needed for a key that
-    /// some of its voters (replicas) lack. A page holds a few hundred to a few thousand keys. If the cache is small compared with the other
-    /// caches, a page can be empty even though more pages follow.
+    /// Each page costs one request to every member, or several during a handoff. In a strict cache, a key costs an extra request if it is
+    /// missing on some of its voters (replicas). A page holds a few hundred to a few thousand keys. If the cache is small compared with the
+    /// other caches, a page can be empty even though more pages follow.
     ///
     /// - Parameter cursor: 0 to start a scan, or the `next` value of an earlier page, which may come from any peer.
     /// - Returns: The keys in no particular order, and the next cursor, which is nil after the last page.

@@ -10,8 +10,8 @@ extension Cache {
     ///
     /// `ByteBuffer` values may share the storage of one response, up to about 200 KiB. Copy any value that you keep for a long time.
     ///
-    /// - Throws: The first error, after all reads have finished (see ``get(_:)``). Throws `.ambiguousKeys` if two strings are equal in
-    ///   Swift but differ in their bytes and one of them has a value, because the dictionary would return that value for both.
+    /// - Throws: The first error, after all reads have finished (see ``get(_:)``). Two strings that are equal in Swift are different keys
+    ///   if their bytes differ. If either key has a value, this throws `.ambiguousKeys`, because the dictionary cannot tell them apart.
     @inlinable
     public func getMany(_ keys: some Sequence<Key>) async throws -> [Key: Value] {
         // This is inlinable because unspecialized generic code costs a few hundred nanoseconds per key.
@@ -25,8 +25,8 @@ extension Cache {
                 try put(value, for: key, into: &values)
             } else {
                 key.withKeyBytes { _ = list.insert($0) }
-                // `requested` must have one element for each entry of `list`. The insertion above usually adds one entry. It adds none for
-                // a duplicate key, and two if a custom key type calls the closure twice with different bytes.
+                // Keep `requested` parallel to `list`. The insertion above usually adds one entry to `list`. It adds no entry for a
+                // duplicate key, and it adds two entries if a custom key type calls the closure twice with different bytes.
                 while requested.count < list.count { requested.append(key) }
             }
         }

@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 
 extension Cache {
-    /// Stores a value like ``set(_:_:ttl:)``, with tags by which `invalidate(tagged:)` and `removeAll(tagged:)` can remove it.
+    /// Stores a value like ``set(_:_:ttl:)`` and tags it, so that `invalidate(tagged:)` and `removeAll(tagged:)` can remove it.
     ///
     /// ```swift
     /// try await pages.set(path, page, tags: ["product:\(id)", "category:\(product.category)"])
@@ -20,9 +20,9 @@ extension Cache {
 
     /// Removes all of this cache's values that have the given tag, on all peers.
     ///
-    /// Once this returns, all older values with the tag are gone, and a load that was already running cannot store one. Values without the
-    /// tag are not affected, nor are their near-cache entries and loads. The call sends two requests to each member, however many values
-    /// have the tag.
+    /// After this returns, all older values with the tag are gone. A load that was already running cannot store a value with the tag.
+    /// Values, near-cache entries and loads without the tag are not affected. The call sends two requests to each member, however many
+    /// values have the tag.
     ///
     /// - Throws: `.indeterminate` if a member does not acknowledge the removal within the request timeout. Retry in that case. The other
     ///   errors are those of ``set(_:_:ttl:)``.

@@ -17,12 +17,13 @@ extension Cache {
     ///   - key: The key to update.
     ///   - ttl: The new time to live. If nil, an existing value keeps its expiry and a new one gets the cache's `ttl`. Tags are kept.
     ///   - change: Modifies the current value, which is nil if it is missing or has expired. Assign nil to remove the key. The closure may
-    ///     run several times, and only the last run takes effect. Keep it short, because other writes continue meanwhile. If it throws, the
-    ///     value is unchanged and the error is rethrown.
+    ///     run several times, and only the last run takes effect. Keep the closure short, because other writes continue while it runs. If
+    ///     the closure throws, the value is unchanged and the error is rethrown.
     /// - Returns: The result of `change`.
-    /// - Throws: The errors of ``set(_:_:ttl:)``. An unacknowledged update is not retried, so after `.indeterminate` it has been applied at
-    ///   most once. Throws `.invalidConfiguration` in a strict cache, or for a removal in a cache with source versions; `.overloaded` if
-    ///   conflicts persist for the whole request timeout; and `.incompatibleCache` if the owner runs a PeerCache version without `update`.
+    /// - Throws: The errors of ``set(_:_:ttl:)``. After `.indeterminate`, the update has been applied at most once, because it is not
+    ///   retried. Throws `.invalidConfiguration` if the cache is strict, or if the update removes a key from a cache with source versions.
+    ///   Throws `.overloaded` if conflicts persist for the whole request timeout. Throws `.incompatibleCache` if the owner runs a PeerCache
+    ///   version without `update`.
     public func update<Result>(_ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result) async throws -> Result {
         let bytes = key.keyBytes
         return try await self.change(bytes) { found in

@@ -21,16 +21,16 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     // MARK: Reading
 
-    /// Returns the value of a key and loads it on a miss. Returns nil if the loader returns nil, or on a miss in a cache without a loader.
+    /// Returns the value of a key and loads it on a miss. A miss returns nil if the cache has no loader or the loader returns nil.
     ///
     /// A near-cache hit does not suspend, allocate or decode. Any other read takes at most one request to the key's owner, which runs the
     /// loader once for all waiting peers. If the owner does not respond, another replica serves the read. If no replica responds, the
     /// loader runs locally, and its value is returned but not stored.
     ///
-    /// - Throws: The loader's error if it ran in this process, or `.loadFailed` with a description of that error if it ran on another peer.
-    ///   Throws `.encodingFailed` if the loaded value cannot be encoded, and `.notRunning` if the peer does not start within the request
-    ///   timeout. Also `.loadTimedOut`, `.overloaded`, `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`,
-    ///   `.shuttingDown` and `CancellationError`. A strict cache without a loader can also throw `.quorumUnavailable`.
+    /// - Throws: The loader's error, if the loader ran in this process. If the loader ran on another peer, `.loadFailed` describes its
+    ///   error. Throws `.encodingFailed` if the loaded value cannot be encoded, and `.notRunning` if the peer does not start within the
+    ///   request timeout. Also `.loadTimedOut`, `.overloaded`, `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`,
+    ///   `.peerUnreachable`, `.shuttingDown` and `CancellationError`. A strict cache without a loader can also throw `.quorumUnavailable`.
     @inlinable
     public func get(_ key: Key) async throws -> Value? {
         if let value = nearValue(key) { return value }
@@ -40,8 +40,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// Returns the value of a key if the cluster or its tier has a fresh one.
     ///
     /// Unlike ``get(_:)``, this never runs or waits for a loader, so nil does not mean that the data source lacks the key. In a cache that
-    /// has neither a loader nor a tier, both methods return the same result. This method returns a near-cache entry if there is one, but
-    /// never creates one. Otherwise it reads from the key's owner, or from the voters of a strict cache.
+    /// has neither a loader nor a tier, both methods return the same result. This method checks the near cache first, but never adds an
+    /// entry to it. On a near-cache miss, it asks the key's owner, or the voters in a strict cache.
     ///
     /// - Throws: `.keyTooLong`, `.overloaded`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`, `.notRunning`,
     ///   `.shuttingDown` or `CancellationError`. Strict caches can also throw `.quorumUnavailable`.
@@ -51,7 +51,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         return try await findIfPresent(key.keyBytes)
     }
 
-    /// Returns the value of a key from this process's near cache or local store. Never loads, and returns nil once the peer has stopped.
+    /// Returns the value of a key from this process's near cache or local store. Never loads. Returns nil if the peer has stopped.
     ///
     /// If another peer owns the key, the local store can be out of date. A loader must not build its result from a stale value, because
     /// that result gets cached. Inside a loader, this method therefore returns a value only if this peer owns the key and the cache is
@@ -67,7 +67,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// Stores a value under a key.
     ///
     /// When this returns, ``CacheOptions/ackedBy`` replicas have the value, including the key's owner. The other replicas receive it later.
-    /// Other peers drop the old value from their near caches within milliseconds, and after ``CacheOptions/nearFor`` at the latest.
+    /// Other peers usually drop the old value from their near caches within milliseconds, and always within ``CacheOptions/nearFor``.
     ///
     /// - Parameters:
     ///   - key: The key to write.
@@ -75,9 +75,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   - ttl: A time to live that overrides the cache's. With zero or less, the value expires immediately.
     /// - Throws: After `.keyTooLong`, `.encodingFailed`, `.overloaded`, `.peerUnreachable`, `.incompatibleCache`, `.invalidConfiguration`,
     ///   `.notRunning` or `.shuttingDown`, nothing has changed. After `.valueTooLarge`, the previous value has been removed. After
-    ///   `.indeterminate`, or a `CancellationError` once the write was sent, the write may still take effect, so set or remove the key
-    ///   again. In a primary-backup cache, a write can only take effect within the request timeout of being sent, even if the owner is
-    ///   suspended and then resumes.
+    ///   `.indeterminate`, the write may still take effect, so set or remove the key again. The same applies to `CancellationError` if the
+    ///   write had already been sent. In a primary-backup cache, a write never takes effect more than one request timeout after it was
+    ///   sent, even if the owner is suspended and then resumes.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.set, since: start) }
@@ -169,12 +169,12 @@ extension Cache {
     @inline(__always)
     func nearValue(_ key: Key) -> Value? {
         guard !NearReader.isBypassed else { return nil }
-        // Copy `near`, so that the closure need not capture `self`, which would cost three retains. `near` holds raw pointers, so
-        // `withExtendedLifetime` below keeps `self` alive.
+        // Copy `near` so that the closure does not capture `self`, which would cost three retains. The copy holds raw pointers, so
+        // `withExtendedLifetime` below must keep `self` alive.
         let near = near
         guard near.storesDecodedValues else { return near.storesEncodedValues ? decodedNearValue(key) : nil }
         return withExtendedLifetime(self) {
-            // Do the whole lookup inside the closure, because a custom key type may call it twice or not at all.
+            // Do the whole lookup inside the closure, because a custom key type may call the closure twice or not at all.
             key.withKeyBytes { bytes in
                 guard let hit = near.enter(bytes) else { return nil }
                 // The cast is safe because all entries with this cache's index are boxes of its value type. The box is not retained.
@@ -248,7 +248,7 @@ extension Cache {
     }
 
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode the value.
-    /// - Parameter token: Taken before the read began. The near cache uses it to reject the value if the key has been invalidated since.
+    /// - Parameter token: A token taken before the read. It lets the near cache reject the value if the key was invalidated meanwhile.
     func value(of found: FoundValue, _ key: HashedKey, token: NearStore.Token?) -> Value? {
         let box = found.object.flatMap { $0 as? NearBox<Value> }
         let value: Value

@@ -1,5 +1,5 @@
-// Import all of Foundation, because programs written for the last release may rely on this import to see Foundation's members. The
-// library itself needs only FoundationEssentials. A statically linked program is 40 MB smaller if it needs no more than that either.
+// The library needs only FoundationEssentials, and a statically linked program is 40 MB smaller without the rest of Foundation. We still
+// import all of Foundation, because programs written for the last release may rely on this import to see Foundation's members.
 public import Foundation
 
 /// A type that can be used as a cache key. It converts to and from a byte representation that is the same on all peers.

@@ -20,33 +20,33 @@ public struct CacheOptions: Sendable, Hashable {
     /// How long this process may serve a decoded value from its near cache without asking the owner. Zero disables the near cache. Defaults
     /// to nil, which means 1 s, or zero in a strict cache because a near-cache hit consults no replica.
     ///
-    /// When a key is written, removed or reloaded, its owner invalidates the near-cache entries within milliseconds. A process that may
-    /// have missed an invalidation stops using its entries from that owner. An entry can therefore stay stale for all of `nearFor` only if
-    /// its owner is cut off by a network partition and has not noticed.
+    /// When a key is written, removed or reloaded, its owner invalidates the near-cache entries within milliseconds. If a process may have
+    /// missed an invalidation, it stops using the entries that it got from that owner. An entry can therefore stay stale for all of
+    /// `nearFor` only if a network partition has cut off the owner and the owner has not noticed.
     public var nearFor: Duration?
     /// How often a near-cache hit is checked against the owner's value. The default of 4,096 checks one hit in 4,096, and zero disables the
     /// checks. The number can be 0...1,000,000,000, and is rounded up to a power of two. ``CachePeer/snapshot()`` reports how many of the
     /// checked hits were stale. The checks send at most 640 requests per second.
     public var nearSampling: Int
     /// The most memory that this cache may use in this peer's store, including the overhead per entry (<doc:Memory>). The minimum is 1 MiB.
-    /// Defaults to nil, which allows whatever the other caches leave free. The limit reserves no memory, excludes the near cache and may
-    /// differ between peers. Values larger than the limit are not stored. At most 64 caches per peer can have a limit, and any further one
-    /// fails with `.invalidConfiguration`.
+    /// Defaults to nil, which lets the cache use all memory that other caches leave free. The limit reserves no memory, excludes the near
+    /// cache and may differ between peers. Values larger than the limit are not stored. At most 64 caches per peer can have a limit, and
+    /// any further cache with a limit fails with `.invalidConfiguration`.
     public var memoryMax: CachePeerConfiguration.ByteCount?
     /// How long a loader may run, 1 ms...10 min. Defaults to 10 s. After the timeout, the loader is cancelled, the waiting reads fail, and
     /// the key can be loaded again. A loader that ignores cancellation counts towards ``CachePeerConfiguration/Limits/loadsMax`` until it
     /// returns. If enough loaders hang to reach that limit, no cache can load. The peer then logs a warning, and the metrics
     /// `loaders_running` and `loads_refused_total` show the problem. To prevent this, give the calls inside a loader their own timeouts.
     public var loadTimeout: Duration
-    /// The fraction (0..<1) of a value's time to live after which a read also refreshes the value in the background, so that reads of hot
-    /// keys never wait for the loader. The exact point varies by key, and is at most halfway from this fraction to the expiry. With 0.8,
-    /// for example, it lies between 80 % and 90 % of the time to live. Defaults to nil, which disables background refreshes.
+    /// When to refresh a value in the background, as a fraction (0..<1) of its time to live. A read after this point starts a refresh, so
+    /// reads of hot keys never wait for the loader. Each key's point is delayed by a different amount, up to half of the remaining time.
+    /// With 0.8, for example, the point lies between 80 % and 90 % of the time to live. Defaults to nil, which disables refreshes.
     public var refreshAt: Double?
     /// How long an expired value may still be served if the loader fails, times out or is slow (``softTimeout``), up to 365 days. Removed
     /// values are never served. Expired values use memory like fresh ones. Defaults to zero.
     public var staleFor: Duration
-    /// How long a read waits for the loader if it could serve an expired value instead. The load continues in the background. With zero,
-    /// the read does not wait. Defaults to nil, which waits until the load finishes.
+    /// How long a read waits for the loader before it serves an expired value, if there is one. The load continues in the background. With
+    /// zero, the read does not wait. Defaults to nil, which waits until the load finishes.
     public var softTimeout: Duration?
     /// How long to remember that the loader returned nil for a key, up to 365 days. Defaults to zero, so every read calls the loader again.
     public var absentFor: Duration
@@ -55,9 +55,9 @@ public struct CacheOptions: Sendable, Hashable {
     public var tier: Bool?
     /// How writes propagate to ``CachePeerConfiguration/otherRegions``. Strict caches send nothing. Defaults to `.removals`.
     public var acrossRegions: AcrossRegions
-    /// How far the loader's database may lag behind the databases of ``CachePeerConfiguration/otherRegions``, up to ten minutes. A load
-    /// within this period after a removal may still read the old data, so the value is loaded again when the period ends. Ignored without
-    /// other regions. Defaults to 5 s.
+    /// How far the loader's database may lag behind the databases of ``CachePeerConfiguration/otherRegions``, up to ten minutes. For this
+    /// long after a key is removed, a load may still read the old data. A value loaded during this period is therefore loaded again when
+    /// the period ends. Ignored without other regions. Defaults to 5 s.
     public var sourceLag: Duration
     /// Whether all readers in this process may share one instance of a class-typed value. Enable this if the objects are never mutated, so
     /// that near-cache hits need no decoding. Ignored for other values. Defaults to false, so each read decodes its own object.
@@ -74,8 +74,8 @@ public struct CacheOptions: Sendable, Hashable {
     public var throwsIfUnreachable: Bool
     /// The name of the cache that this one replaces, during a deploy that changes a cache's name, value type or codec. Defaults to nil.
     ///
-    /// While old and new instances run side by side, `invalidate` and `removeAll` on either cache also apply to the other one. The old
-    /// instances learn this from the new ones and need no change. Values are not carried over, and both caches must have the same keys.
+    /// While old and new instances run side by side, `invalidate` and `removeAll` on either cache apply to both caches. The new instances
+    /// announce this link, so the old instances need no change. Values are not carried over, and both caches must have the same keys.
     /// Remove the option in a later deploy. See <doc:ChangingCaches>.
     public var replaces: String?
 
@@ -119,7 +119,6 @@ public struct CacheOptions: Sendable, Hashable {
         UInt32(clamping: (UInt64(staleFor.millisecondsRoundedUp) + Tick.milliseconds - 1) / Tick.milliseconds)
     }
 
-    /// The maximum number of replicas of an entry.
     static let copiesMax = PlacementUpdater.copiesMax
 
     func validate(cache: String) throws(PeerCacheError) {

@@ -3,14 +3,14 @@ internal import ServiceLifecycle
 internal import PeerCacheQuorum
 
 extension CachePeer {
-    /// How many times a peer may switch to a new ID because another process uses its ID. After that, `run()` fails.
+    /// How many times the peer may switch to a new ID because another process uses its ID. One more collision makes `run()` fail.
     private static let newIDsMax = 3
 
     /// Runs the peer, which listens, joins the cluster and serves requests until ``stop()`` or a graceful shutdown. Call this only once.
     ///
-    /// On shutdown, the peer announces that it is leaving and keeps serving for `leaveGrace`. It then waits until its successors have
-    /// fetched the values that only it stores. That wait lasts at most `handOverTimeout`, or three seconds if all other peers are also
-    /// leaving. If the task is cancelled, the peer leaves immediately and logs how many values were lost.
+    /// On shutdown, the peer announces that it is leaving and keeps serving for `leaveGrace`. It then waits until other peers have fetched
+    /// the values that have no other replica. That wait lasts at most `handOverTimeout`. If all other peers are also leaving, the wait ends
+    /// after three seconds. If the task is cancelled, the peer leaves immediately and logs how many values were lost.
     ///
     /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
     ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
@@ -48,11 +48,11 @@ extension CachePeer {
         }
     }
 
-    /// Shuts the peer down gracefully, for programs without a `ServiceGroup`. Returns once ``run()`` has handed off the values that only
-    /// this peer stores, which takes at most a few seconds longer than `leaveGrace + handOverTimeout`.
+    /// Shuts the peer down gracefully, for programs without a `ServiceGroup`. Returns after ``run()`` has handed off the values that only
+    /// this peer stores. This takes at most `leaveGrace + handOverTimeout` plus a few seconds.
     ///
-    /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call it before
-    /// ``run()``, that method returns immediately.
+    /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call `stop()`
+    /// first, a later ``run()`` returns immediately.
     public func stop() async {
         if !cluster.lifecycle.requestStop() { markStopped() }
         await Task { await cluster.lifecycle.waitUntilStopped() }.value  // An unstructured task ignores the caller's cancellation.
@@ -157,8 +157,8 @@ extension CachePeer {
         return jobs + engine.plugins.all.map { plugin in { await plugin.run() } }
     }
 
-    /// Switches to a new ID and empties the store, because another process with the old ID may have written this peer's keys. Operations in
-    /// flight find that this peer no longer owns their keys.
+    /// Switches to a new ID. Also empties the store, because another process with the old ID may have written this peer's keys. Operations
+    /// that are still in flight will see that this peer no longer owns their keys.
     private func takeNewID() throws {
         let old = cluster.me, new = makePeerID()
         let validated = try configuration.validated(me: new)
@@ -186,7 +186,7 @@ extension CachePeer {
 
     // MARK: Leaving
 
-    /// How long a leaving peer waits if there is no other peer to hand its keys to, in case a new peer is about to start.
+    /// If no other peer can take over a leaving peer's keys, the leaving peer waits this long in case a new peer is about to start.
     private static let successorWaitNanoseconds: Int64 = 3_000_000_000
 
     /// Announces the leave so that other peers take over this peer's slots, finishes the requests in flight, and stops the transport.
@@ -218,7 +218,7 @@ extension CachePeer {
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
-    /// The number of values in single-copy caches. The values of other caches have replicas on other peers.
+    /// The number of this peer's values in caches with `copies: 1`. In all other caches, the values have replicas on other peers.
     private var unreplicatedValueCount: Int {
         engine.caches.all.filter { $0.options.copies == 1 }.reduce(0) { $0 + engine.store.usage(of: $1.index).entries }
     }
@@ -239,7 +239,7 @@ extension CachePeer {
         return isDone() || !hasSuccessor()
     }
 
-    /// Returns whether any peer might still fetch a leaving peer's data. A member that was declared dead counts, because it may return.
+    /// Returns whether any peer might still fetch this leaving peer's data. This includes members declared dead, because they may return.
     /// - Parameter others: The other peers that held slots when this peer began to leave.
     static func mayHaveSuccessor(_ view: MembershipView?, _ others: [PeerID]) -> Bool {
         guard let view, !view.placed.contains(where: { $0.id != view.me }) else { return true }

@@ -31,9 +31,9 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
         /// The number of reads served by this peer's store.
         public var ownHits: UInt64
         /// The number of reads served by another peer, including reads for which that peer ran the loader. To get the fraction of reads
-        /// that ran a loader, divide ``loads`` by all reads, summing both over all peers.
+        /// that ran a loader, divide the cluster's total ``loads`` by the cluster's total number of reads.
         public var peerHits: UInt64
-        /// The number of reads that loaded their value on this peer or found none. Reads that threw are neither hits nor misses.
+        /// The number of reads that found no value or were served by a load on this peer. Reads that threw are neither hits nor misses.
         public var misses: UInt64
         /// The number of loader calls on this peer.
         public var loads: UInt64
@@ -65,8 +65,8 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
         public var name: String
         /// Whether the region has responded within the last few seconds.
         public var isReached: Bool
-        /// The age of the oldest write that the region has not acknowledged, in milliseconds, or 0 if there is none. The region may still
-        /// serve values that were replaced here during that time.
+        /// The age of the oldest write that the region has not acknowledged, in milliseconds, or 0 if there is none. If a value was
+        /// replaced here within that time, the region may still serve the old value.
         public var behindMilliseconds: Int64
         /// The number of written keys that this peer has yet to report to the region.
         public var keysWaiting: Int
@@ -102,19 +102,20 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     public var invalidationsReceived: UInt64
     /// The number of times that this peer detected a lost invalidation and stopped using its near-cache entries from the sender.
     public var invalidationGaps: UInt64
-    /// The number of keys that this peer invalidated in other near caches because it had no room to track which processes cache them.
+    /// The number of keys that this peer invalidated in other near caches because it had no room to track which processes cache each key.
     public var sharersDisplaced: UInt64
     /// The number of this process's writes that a remote owner has acknowledged but not yet replicated.
     public var journalEntries: Int
-    /// The number of writes that lost their protection against an owner's crash, so that an older value may reappear. Either this process
-    /// had no room to track the write until it was replicated, or it could not report the write to the dead owner's successor.
+    /// The number of writes that are no longer protected against a crash of their owner, so an older value may reappear. This process
+    /// normally tracks each write until it is replicated, and reports the write to the owner's successor after a crash. A write counts here
+    /// if there was no room to track it or the report failed.
     public var journalOverflows: UInt64
     /// The number of slots that this peer is taking over and has not finished fetching.
     public var slotsUnsettled: Int
     /// The number of slots that have moved away from this peer, but whose data it keeps until the new owner has fetched it.
     public var slotsOwed: Int
-    /// The number of slots in which another replica has missed a write, and this peer has not told that replica yet. Once the replica has
-    /// been told, the slots count towards its ``slotsUnsettled``.
+    /// The number of slots in which another replica has missed a write and has not been notified by this peer yet. After the notification,
+    /// the slots count towards that replica's ``slotsUnsettled``.
     public var slotsDirty: Int
     /// The number of slots for which this peer does not vote in strict caches yet.
     public var slotsSilent: Int
@@ -131,14 +132,14 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
 /// Whether a peer has joined its cluster and is ready to serve, as far as it knows.
 ///
 /// A peer that finds no other peer at its discovery addresses within ten seconds becomes ready as a single node. With `.dns`, the peer also
-/// waits until DNS lists its own address, because a name server that does not know this peer may not know other new peers either. If DNS
-/// never lists that address, or does not know the names in `discovery`, the peer becomes ready after 40 seconds. The peer stays unready
-/// while discovery fails in any other way, or while a discovered peer has a different `cluster`, a different `security` setting or a large
-/// clock skew. To avoid losing keys in a deploy, wait until each new peer is ready before you stop the next old one.
+/// waits until DNS lists the peer's own address, because until then DNS may lack other new peers too. If DNS never lists that address or
+/// does not know the names in `discovery`, the peer becomes ready after 40 seconds. Any other discovery failure keeps the peer unready. So
+/// does a discovered peer with a different `cluster`, a different `security` setting or a large clock skew. To avoid losing keys in a
+/// deploy, wait until each new peer is ready before you stop the next old one.
 ///
-/// A peer that loses its connection to a member with slots is unready until it reconnects or the member is removed, which takes ten seconds
-/// for a vanished host. It is also unready while there are too few peers for its strict caches, and while it takes over a dead peer's keys.
-/// All peers can therefore be unready at once after one dies, so use readiness for startup probes and not to route requests.
+/// A peer is unready while it is disconnected from any member that holds slots. If that member's host has vanished, removing the member
+/// takes ten seconds. A peer is also unready while its strict caches have too few peers, and while it takes over a dead peer's keys. One
+/// peer's death can therefore make all peers unready, so use readiness for startup probes and not to route requests.
 public struct PeerReadiness: Sendable, Hashable, Codable {
     /// Whether the peer is ready, which is the case if ``reasons`` is empty.
     public var isReady: Bool

@@ -1,8 +1,8 @@
 internal import NIOCore
 
 extension CachePeer {
-    /// An executor that runs tasks on one of the peer's event loops. With few calls in flight, it reduces the latency of calls to other
-    /// peers, because a response does not have to wake a second thread.
+    /// An executor that runs tasks on one of the peer's event loops. At low concurrency, this makes calls to other peers faster, because a
+    /// response does not have to wake a second thread.
     ///
     /// ```swift
     /// let user = try await withTaskExecutorPreference(peer.taskExecutor) { try await users.get(id) }

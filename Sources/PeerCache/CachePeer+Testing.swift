@@ -7,7 +7,7 @@ extension CachePeer {
         try self.init(configuration: configuration, me: .random(), clock: clock)
     }
 
-    /// Starts a new peer as a single node that owns all keys and uses no network. A later ``run()`` only waits for it to stop.
+    /// Starts a new peer as a single node that owns all keys and uses no network. A later ``run()`` just waits until the peer is stopped.
     package func startStandalone() {
         var record = MemberRecord(id: cluster.me, address: PeerAddress(host: configuration.bind.host, port: 0))
         record.name = configuration.identity.name
@@ -32,8 +32,8 @@ extension CachePeer {
     /// A closure to call after advancing the clock. It expires entries and times out loads, and returns false if the peer is gone.
     package var clockAdvanceHandler: @Sendable () -> Bool {
         { [weak engine] in
-            // Near-cache entries expire by the system clock, not the test clock, so remove them all. This is cheaper than calling
-            // `markPossiblyStale` on all slots, which takes 10 ms in a debug build.
+            // Near-cache entries expire by the system clock, not the test clock, so remove them all. We avoid `markPossiblyStale`, because
+            // calling it on all slots takes 10 ms in a debug build.
             engine?.coherence.near.removeAll()
             return engine?.tickLocally() != nil
         }
@@ -53,12 +53,12 @@ extension CachePeer {
 
     package var isObserver: Bool { cluster.isObserver }
 
-    /// The IDs of the members that this peer considers present, and its placement digest. Both are equal on peers that have converged.
+    /// The IDs of the members that this peer considers present, and its placement digest. Peers that have converged return the same result.
     package var membersPresent: (ids: Set<String>, digest: UInt64) {
         let routing = cluster.routing
         return (Set((routing.view?.members ?? []).filter(\.status.isPresent).map(\.record.id.description)), routing.digest)
     }
 }
 
-/// Retained by a ``CachePeer`` and its ``Everywhere`` handles. A standalone test peer watches it to learn when they are all released.
+/// An object that a ``CachePeer`` and its ``Everywhere`` handles retain. While the object exists, a standalone test peer keeps running.
 final class UsageToken: Sendable {}

@@ -23,13 +23,13 @@ public final class CachePeer: Service, Sendable {
     let regions: Regions?
     let everywhereValues: EverywhereValues
     let eventBroadcast = EventBroadcast()
-    /// Shared with the ``Everywhere`` handles, so that a peer without a network can tell whether the application still uses it.
+    /// A token that the ``Everywhere`` handles also retain. It tells a standalone test peer whether the application still uses the peer.
     let usage = UsageToken()
     let metrics: PeerMetrics
     package var cluster: Cluster { engine.cluster }
-    /// Replaced whenever the peer takes a new ID.
+    /// The transport and signals that belong to the peer's current ID. They are replaced whenever the peer takes a new ID.
     let identity: Lock<Identity>
-    /// How many refused loads each cache had at the last check, and the time of the last warning about them.
+    /// Each cache's count of refused loads at the last check, and the time when the peer last warned about refused loads.
     let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
     let makePeerID: @Sendable () -> PeerID
 
@@ -131,10 +131,10 @@ public final class CachePeer: Service, Sendable {
     /// Registers a cache and returns a typed handle to it. Calls with the same name and types return the same cache, and the options and
     /// loader of the first call stay in effect.
     ///
-    /// A strict cache must be registered on all peers. A primary-backup cache need not be: a peer that has not registered it still stores a
-    /// share of its values, and on a miss the reading peer runs the loader. If the options are invalid, ``run()`` and the cache's throwing
-    /// operations throw `.invalidConfiguration`. If the name is already registered with other types, those operations throw
-    /// `.incompatibleCache`.
+    /// A strict cache must be registered on all peers. A primary-backup cache may be registered on only some peers. The remaining peers
+    /// still store a share of its keys. If such a key misses, the reading peer runs the loader. If the options are invalid, ``run()`` and
+    /// the cache's throwing operations throw `.invalidConfiguration`. If the name is already registered with other types, the cache's
+    /// operations throw `.incompatibleCache`.
     ///
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.

@@ -75,7 +75,7 @@ extension CachePeerConfiguration {
             }
         }
         security = certificates ?? secret.map { .sharedSecret($0, accepting: accepted.map { [$0] } ?? []) }
-        // With TLS, still use the secret as the hash key. Without a hash key, clients could choose keys that all belong to one peer.
+        // With TLS, the secret serves only as the hash key. Without a hash key, clients could choose keys that all belong to one peer.
         hashKey = (explicitHashKey ?? (certificates == nil ? nil : secret)).map { Array($0.utf8) }
     }
 }
@@ -124,7 +124,7 @@ extension Settings {
                 throw Self.configurationError(
                     "\(displayName(missing)) is missing: TLS needs all four of " + names.map(displayName).joined(separator: ", "))
             }
-            // Reject PEM data in place of a path. Later errors quote the paths, so they would print the private key.
+            // Reject PEM data in a setting that expects a path. Otherwise a later error would quote the "path" and print the private key.
             if let name = names.first(where: { text($0)?.contains("-----BEGIN") == true }) {
                 throw Self.configurationError("\(displayName(name)) contains PEM data; write the data to a file and give its path")
             }

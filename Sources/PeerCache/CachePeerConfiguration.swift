@@ -17,9 +17,9 @@ public struct CachePeerConfiguration: Sendable {
     /// The number of consecutive ports after `bind.port` to try if that port is in use.
     var fallbackPortCount: UInt16 = 0
 
-    /// The address at which other peers reach this one. It must not be a wildcard such as 0.0.0.0, and port 0 stands for the listening
-    /// port. If nil, the peer advertises its listening address. If it listens on a wildcard, it advertises the local address from which it
-    /// reaches the other peers, which is provisional until it has found another peer (<doc:Platforms#IPv6>).
+    /// The address at which other peers reach this one. It must not be a wildcard such as 0.0.0.0. Port 0 stands for the listening port. If
+    /// nil, the peer advertises its listening address. If that is a wildcard, the peer advertises the local address from which it reaches
+    /// the other peers. This choice is provisional until the peer has found another peer (<doc:Platforms#IPv6>).
     public var advertise: Endpoint?
 
     /// How this peer finds its first peers. Defaults to `.none`, so it runs alone until another peer connects to it.
@@ -35,17 +35,17 @@ public struct CachePeerConfiguration: Sendable {
     /// The secret that, together with a cache's name, determines which peer owns each key. It must be at least 16 bytes long and the same
     /// on all peers. If nil, the UTF-8 of the shared secret is used.
     ///
-    /// Keys must stay on their peers when the shared secret changes. Before you rotate the secret, set `hashKey` permanently to the UTF-8
-    /// of the cluster's first secret. Peers with different hash keys reject each other. They still report that they are ready, but do not
-    /// see each other's writes.
+    /// Keys must stay on their peers when the shared secret changes. Before you rotate the secret, set `hashKey` to the UTF-8 of the
+    /// cluster's first secret, and never change it. Peers with different hash keys reject each other. They still report that they are
+    /// ready, but do not see each other's writes.
     public var hashKey: [UInt8]?
 
     /// The peer's memory budget, from 2 MiB up to the memory of the machine or its container. Defaults to 64 MiB.
     ///
-    /// Three quarters go to the store, including overhead. One eighth goes to the near cache, whose values count with their encoded size,
-    /// and to tracking other peers' near-cache entries. The last eighth goes to connection buffers. Each buffer is limited to `max(1 MiB, 2
-    /// * limits.valueBytesMax, memory / 16)`, so the buffers can exceed their share if many peers stop reading. In addition to `memory`,
-    /// the process needs about 30 MiB for code and tables, plus room for large values in transit.
+    /// Three quarters are for the store, including overhead. One eighth is for the near cache and for tracking other peers' near-cache
+    /// entries. A near-cache value is charged its encoded size. The last eighth is for connection buffers. Each buffer is limited to
+    /// `max(1 MiB, 2 * limits.valueBytesMax, memory / 16)`, so the buffers can exceed their share if many peers stop reading. In addition
+    /// to `memory`, the process needs about 30 MiB for code and tables, plus room for large values in transit.
     public var memory = ByteCount.megabytes(64)
 
     /// The policy that chooses entries to evict when memory is full. It may differ between peers. Defaults to `.tinyLFU`.
@@ -63,18 +63,18 @@ public struct CachePeerConfiguration: Sendable {
     /// The highest protocol version that this peer announces. Tests lower it to simulate an older release.
     var maxProtocolVersion = MemberRecord.exactTagsVersion
 
-    /// How long a call waits for a response from another peer or for this peer to start, 10 ms...60 s. Defaults to 2 s. A call that may run
-    /// a loader waits longer (`CacheOptions.loadTimeout`).
+    /// How long a call waits for another peer to respond, 10 ms...60 s. If this peer has not started yet, a call also waits this long for
+    /// the start. Defaults to 2 s. A call that may run a loader waits longer (`CacheOptions.loadTimeout`).
     public var requestTimeout: Duration = .seconds(2)
 
     /// How quickly an unresponsive peer is declared dead. A killed process is always detected within a second. Defaults to `.standard`.
     public var failureDetection = FailureDetection.standard
 
-    /// How long a peer that has lost contact with the majority of its cluster waits before it continues without the lost members, 0...24 h.
-    /// The wait starts when the last of those members has been declared dead. Defaults to 30 s.
+    /// How long a peer waits after losing contact with the majority of its cluster, 0...24 h. The peer then continues without the lost
+    /// members. The wait starts when all lost members have been declared dead. Defaults to 30 s.
     ///
-    /// While it waits, the peer accepts no writes and reports no misses for the keys that it owns, because the majority may be running
-    /// behind a network partition. The peer does not wait for members that have left or are known to have crashed.
+    /// The majority may still be running behind a network partition. During the wait, the peer therefore accepts no writes and reports no
+    /// misses for the keys that it owns. The peer does not wait for members that have left or are known to have crashed.
     public var isolationTimeout: Duration = .seconds(30)
 
     /// How long a peer keeps serving requests after it announces a graceful shutdown, 0...5 min. Defaults to 500 ms.
@@ -93,9 +93,9 @@ public struct CachePeerConfiguration: Sendable {
     /// that no minority can mistake itself for a new cluster.
     public var minimumPeers: Int?
 
-    /// How long a strict cache waits for a lost quorum to return before it resets the affected keys to empty, 1 s...24 h. Until then, reads
-    /// and writes of those keys throw. After a reset, reads can be stale if the lost replicas are still running behind a network partition.
-    /// Defaults to nil, which never resets.
+    /// How long a strict cache waits for a lost quorum to return, 1 s...24 h. During the wait, reads and writes of the affected keys throw.
+    /// After the wait, the cache resets those keys to empty. Reads can then be stale if the lost replicas are still running behind a
+    /// network partition. Defaults to nil, which never resets.
     public var strictResetAfter: Duration?
 
     /// A backing store, such as an existing Redis, that keeps values while all peers restart and can hold more than their memory. It must
@@ -103,8 +103,8 @@ public struct CachePeerConfiguration: Sendable {
     public var tier: Tier?
 
     /// The discovery settings of the other regions, keyed by name. Each region is a separate cluster. When a key is written in this region,
-    /// the others invalidate it within milliseconds. Use the same `cluster`, `security` and `hashKey` in all regions, and set
-    /// `identity.region` to the name under which the others list this region. Peers in all regions must be able to reach each other.
+    /// the other regions invalidate it within milliseconds. Use the same `cluster`, `security` and `hashKey` in all regions. Set
+    /// `identity.region` to the name that the other regions use for this region. Peers in all regions must be able to reach each other.
     /// Observers do not need this setting. Empty by default.
     public var otherRegions: [String: Discovery] = [:]
     /// The regions whose peers are refused as members of this cluster. If nil, these are the regions in ``otherRegions``.
@@ -117,7 +117,7 @@ public struct CachePeerConfiguration: Sendable {
     public var eventLoopGroup: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
 
     /// The logger, which receives membership changes at info level and details at debug level. Keys are truncated to 64 bytes, and secrets
-    /// and values are never logged. Messages do not name their peer, so if a process runs several, give each logger its own metadata.
+    /// and values are never logged. Messages do not identify the peer, so give each peer in a process a logger with its own metadata.
     public var logger = Logger(label: "peercache")
 
     /// The factory that creates this peer's metrics. If nil, the global factory of swift-metrics is used.
@@ -138,8 +138,8 @@ public struct CachePeerConfiguration: Sendable {
         /// A full member, which stores and serves its share of the keys.
         case peer
         /// A client that uses the caches but stores no share of them, such as a tool, an admin page or another service. An observer is not
-        /// a member and does not listen, so it needs `discovery`. Its loaders run only if no peer responds. Its ``CachePeer/events`` arrive
-        /// a second or two later than on peers and do not include suspicions.
+        /// a member and does not listen, so it needs `discovery`. Its loaders run only if no peer responds. It receives
+        /// ``CachePeer/events`` a second or two later than peers do, and receives no `suspected` events.
         case observer
     }
 
@@ -195,8 +195,8 @@ public struct CachePeerConfiguration: Sendable {
         /// value that it would evict, so a scan does not displace hot values. Values written by `set` are always admitted. This policy
         /// saves the most loads, and takes 8 bytes more per entry than ``lru``.
         public static let tinyLFU = EvictionPolicy(kind: .tinyLFU)
-        /// Evicts the least recently used entry, regardless of how often it was used. Access times have a resolution of `T / 16`, where `T`
-        /// is the time that the store takes to replace its contents.
+        /// Evicts the least recently used entry, regardless of how often it was used. Access times are approximate. Their resolution is one
+        /// sixteenth of the time in which the store replaces its entire contents.
         public static let lru = EvictionPolicy(kind: .lru)
         /// An alias for ``tinyLFU``, which incorporates the queues of S3-FIFO.
         public static let s3fifo = tinyLFU
@@ -247,8 +247,8 @@ public struct CachePeerConfiguration: Sendable {
         /// Authenticates peers with certificates over TLS 1.3. Requires the `TLS` package trait.
         ///
         /// The files are reloaded every ten seconds, and changes apply to new connections. Peers that use TLS cannot connect to peers that
-        /// use a shared secret. If users choose the cache keys, set ``CachePeerConfiguration/hashKey``, because they could otherwise choose
-        /// keys that all belong to one peer.
+        /// use a shared secret. If users choose the cache keys, set ``CachePeerConfiguration/hashKey``, because users could otherwise
+        /// choose keys that all belong to one peer.
         /// - Parameters:
         ///   - certificate: The path of a PEM file with this peer's certificate and any intermediates. If the certificate has an extended
         ///     key usage, it must allow both server and client authentication.
@@ -256,7 +256,7 @@ public struct CachePeerConfiguration: Sendable {
         ///   - roots: The path of the trusted root or intermediate certificates. A peer's certificate must chain to one of them. The
         ///     system's trust store is not used.
         ///   - names: 1...1,024 DNS names. A certificate needs one of them as a subject alternative name. In `*.cache.internal`, the `*`
-        ///     matches exactly one label. If the root also signs certificates for other services, only `names` keeps those out.
+        ///     matches exactly one label. If the root also signs other services' certificates, only this list excludes them.
         public static func mutualTLS(certificate: String, key: String, roots: String, names: [String]) -> Security {
             Security(kind: .mutualTLS(certificate: certificate, key: key, roots: roots, names: names))
         }
@@ -292,7 +292,7 @@ public struct CachePeerConfiguration: Sendable {
         public var name = ""
         /// The failure domain, at most 64 bytes. Peers in one zone may fail together, so replicas are spread across zones if possible.
         public var zone = ""
-        /// The name of this peer's region, as ``CachePeerConfiguration/otherRegions`` lists it in the other regions. At most 64 bytes.
+        /// The name of this peer's region, at most 64 bytes. Other regions must use this name in ``CachePeerConfiguration/otherRegions``.
         public var region = ""
         /// This peer's share of the keys relative to the other peers, 0...1,000. With 0, it stores no keys. Defaults to 1.
         public var weight = 1
@@ -306,8 +306,8 @@ public struct CachePeerConfiguration: Sendable {
 public protocol PeerDiscovery: Sendable {
     /// Returns the peers' addresses as `host:port`. The list may include this peer's own address.
     ///
-    /// If this throws or returns an empty list, the peer reuses the previous result. Invalid entries are skipped with a warning. A peer
-    /// that has found no other peer stays unready until a call succeeds without invalid entries, because until then it cannot know that it
-    /// is alone. Return an empty list to say that there are no other peers.
+    /// If this throws or returns an empty list, the peer reuses the previous result. Invalid entries are skipped with a warning. A peer can
+    /// only know that it is alone after a call has succeeded without invalid entries. Until then, a peer that has found no other peer stays
+    /// unready. Return an empty list to say that there are no other peers.
     func peers() async throws -> [String]
 }

@@ -10,7 +10,7 @@ public struct HashRing: Sendable {
         var position: UInt64
         var node: Int
 
-        /// Orders points by position. The unlikely ties are broken by node name, because `nodes` is sorted.
+        /// Orders points by position. In the unlikely case of a tie, compares node indices, which follow the order of the nodes' names.
         static func < (left: Point, right: Point) -> Bool {
             left.position != right.position ? left.position < right.position : left.node < right.node
         }
@@ -36,7 +36,7 @@ public struct HashRing: Sendable {
         nodes.insert(node, at: index)
         for point in points.indices where points[point].node >= index { points[point].node += 1 }
         for number in 0..<(virtualNodes * min(max(weight, 0), 1000)) {
-            // Seed 0 is reserved for keys, so that a key that equals a node's name does not always map to that node.
+            // Start at seed 1, because keys are hashed with seed 0. Otherwise a key equal to a node's name would always map to that node.
             points.append(Point(position: publicHash(node, seed: UInt64(number) + 1), node: index))
         }
         points.sort()

@@ -2,8 +2,8 @@ internal import PeerCacheEngine
 
 /// The reason why a read found no cached value.
 ///
-/// An owner remembers why it recently lost keys, for up to half as many keys as it stores. The record is approximate, so about one in 300
-/// keys that were never cached is reported with a wrong reason.
+/// An owner records why it lost each recent key. The record holds up to half as many keys as the store. It is approximate: a key that was
+/// never cached is reported with another reason in about one of 300 cases.
 public enum MissReason: String, Sendable, Hashable, Codable, CaseIterable {
     /// The key was never cached, or was lost too long ago to be remembered.
     case neverHeld = "never_held"
@@ -65,7 +65,7 @@ extension MissReason {
 }
 
 extension Cache {
-    /// Returns why this process's last read of a key missed, or nil if it was a hit or later reads have displaced the record.
+    /// Returns why this process's last read of a key missed. Returns nil if that read was a hit or its record has been displaced.
     package func lastMiss(_ key: Key) -> MissReason? { untyped.history.lastMiss(untyped.hash(key.keyBytes)).map(MissReason.init) }
 }
 

@@ -50,13 +50,13 @@ public enum PeerEvent: Sendable, Hashable {
     case isolated
     /// The process at an address does not belong to this cluster. Reported at most once in 10 minutes for each address.
     case foreignPeer(address: String, reason: String)
-    /// This peer's clock differs from that of the peer at `address` by more than 10 seconds, because a host's clock was wrong when its peer
-    /// started or a machine was suspended. Check that NTP or chrony is running on both hosts. The peers retry every 5 seconds, but do not
-    /// connect until one adopts the other's time, which usually happens automatically. Reported at most once in 10 minutes per address.
+    /// This peer's clock differs from the clock of the peer at `address` by more than 10 seconds. Either a host's clock was wrong when its
+    /// peer started, or a machine was suspended. Check that NTP or chrony is running on both hosts. The peers retry every 5 seconds. They
+    /// connect after one adopts the other's time, which usually happens automatically. Reported at most once in 10 minutes per address.
     case clockSkew(address: String)
-    /// This peer has taken a new ID and is rejoining with an empty store, so `joined` is reported again for each member. There are two
-    /// causes. An older process may be using the old ID, for example after a machine was cloned or restored from a snapshot. Or this
-    /// machine's clock was ahead when the peer started. Without a secret, anyone who can reach the port can trigger this event.
+    /// This peer has taken a new ID and is rejoining with an empty store, so `joined` is reported again for each member. This happens if an
+    /// older process uses the old ID, for example after a machine was cloned or restored from a snapshot. It also happens if this machine's
+    /// clock was ahead when the peer started. Without a secret, anyone who can reach the port can trigger this event.
     case duplicateIdentity(old: String, new: String)
     /// The subscriber fell behind, so its unread events were replaced by this list of the current members.
     case snapshot([Member])

@@ -8,8 +8,8 @@ extension CachePeerConfiguration {
         public var host: String
         /// The port to listen on, 0...65,535. Defaults to 7601. Port 0 lets the system choose (``CachePeer/adminAddress``).
         public var port: Int
-        /// The token that protects `/` and `/metrics`, 16...256 printable ASCII characters. It is required unless `host` is a loopback
-        /// address. It is sent unencrypted, as `Authorization: Bearer` or as a Basic password with any user name. Probes need no token.
+        /// The token that protects `/` and `/metrics`, 16...256 printable ASCII characters. A token is required unless `host` is a loopback
+        /// address. Clients send the token unencrypted, as a Bearer token or a Basic password with any user name. Probes need no token.
         public var token: String?
 
         /// Creates the settings of an admin port.

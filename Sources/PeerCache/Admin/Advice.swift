@@ -12,7 +12,7 @@ extension CachePeerConfiguration {
         case moreMemory
         /// All peers, and therefore all replicas, are in one zone.
         case oneZone
-        /// The shared secret is so short that it can be guessed, unless it is random.
+        /// The shared secret is short. Unless the secret is random, an attacker could guess it.
         case shortSecret
     }
 }

@@ -28,7 +28,7 @@ final class RecentStatistics: Sendable {
             missRatioEstimate = stats.missRatioEstimate
         }
 
-        /// Returns the activity of each cache since the `earlier` sample. A cache that was registered after that sample counts from zero.
+        /// Returns each cache's activity between `earlier` and this sample. A cache that is missing from `earlier` counts from zero.
         func deltas(since earlier: Sample?) -> [CacheSample] {
             let before = earlier?.caches ?? []
             return caches.enumerated().map { index, totals in totals.since(index < before.count ? before[index] : nil) }
@@ -39,10 +39,9 @@ final class RecentStatistics: Sendable {
         var samples: [Sample] = []
         var readTrend: [UInt64] = []
         var loadTrend: [UInt64] = []
-        /// The time at which loads began to fail, by cache index. The entry is cleared after a ten-second interval in which all loads
-        /// succeed.
+        /// When each cache's loads began to fail, by cache index. An entry is removed after ten seconds in which all loads succeed.
         var failingSince: [Int: Int64] = [:]
-        /// For each cache index whose reads are slower than its loads, the time at which that began. Each check averages over a minute.
+        /// When each cache's reads became slower than its loads, by cache index. Reads and loads are compared by their one-minute averages.
         var slowerThanLoaderSince: [Int: Int64] = [:]
         var startedAt: Int64?
         var digest: (value: UInt64, since: Int64)?
@@ -59,7 +58,7 @@ final class RecentStatistics: Sendable {
     init(_ configuration: CachePeerConfiguration, hotKeys: HotKeys, redisPorts: RedisPortMonitor) {
         (self.configuration, self.hotKeys, self.redisPorts) = (configuration, hotKeys, redisPorts)
     }
-    /// Returns the last minute's hit ratio and the estimates for half and double the memory, or nil if there were no reads.
+    /// Returns the last minute's hit ratio, and estimates of it with half and with twice the memory. Returns nil if there were no reads.
     func hitRatios(_ stats: PeerStatistics) -> HitRatios? {
         let now = Sample(stats), before = state.withLock { $0.samples.first }, deltas = now.deltas(since: before)
         let reads = deltas.reduce(0.0) { $0 + Double($1.readCount) }
@@ -156,8 +155,8 @@ final class RecentStatistics: Sendable {
     }
 
     private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
-        // To turn a hot key's count into reads per second, divide it by the period that it covers. Counts halve every 30 s, so at a steady
-        // rate that period is 30 s / ln 2 = 43.3 s. It is shorter if the peer has only just started.
+        // A hot key's count halves every 30 s, so at a steady rate it equals the reads of the last 30 s / ln 2 = 43.3 s. Dividing the count
+        // by that period gives reads per second. If the peer has only just started, the period is shorter.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
         return hotKeys.top(20).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
@@ -193,7 +192,7 @@ private struct CacheSample: Sendable {
     var readHistogram: [UInt64]
     var loadHistogram: [UInt64]
     var evictions: UInt64
-    /// The total durations of the reads that missed the near cache, and of the loader calls.
+    /// The total duration of the reads that missed the near cache, and the total duration of the loader calls.
     var readNanoseconds: UInt64
     var loadNanoseconds: UInt64
 

@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 internal import PeerCacheAdmin
 
-/// The counters of one Redis port. `PeerCacheRedis` passes them in, because `PeerCache` cannot import that module to read them.
+/// The counters of one Redis port. `PeerCacheRedis` passes them to the peer, because this module cannot import `PeerCacheRedis`.
 package struct RedisPortCounters: Sendable {
     /// The number of client connections that are open.
     package var clients: Int

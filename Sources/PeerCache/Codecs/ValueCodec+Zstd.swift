@@ -9,8 +9,8 @@ extension ValueCodec {
     /// decompresses the value, which takes one or two microseconds per kilobyte.
     /// - Parameters:
     ///   - bytesMin: The minimum size to compress, in bytes. Compressing smaller values gains little.
-    ///   - inflatedMax: The maximum size to compress, in bytes. Larger values are stored uncompressed. Compressed data that claims to
-    ///     expand to more is rejected, so that it cannot exhaust memory.
+    ///   - inflatedMax: The maximum size to compress, in bytes. Larger values are stored uncompressed. To avoid exhausting memory, the
+    ///     codec also refuses to decompress a value to more than this size.
     public func compressed(above bytesMin: Int = 512, inflatedMax: Int = 64 << 20) -> ValueCodec {
         // The source version stays uncompressed at the front, where every peer can read it.
         let headerBytes = isVersioned ? 8 : 0
@@ -31,7 +31,7 @@ struct DecompressionError: Error { let reason: String }
 
 /// Wraps libzstd for the compressing codec. The first `headerBytes` bytes of a value are never compressed.
 private enum Zstandard {
-    /// The prefix that marks a value as compressed. A raw value with this prefix would be misread, so such a value is always compressed.
+    /// The prefix that marks a value as compressed. To avoid ambiguity, a value that already starts with it is always compressed.
     private static let magicNumber: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
 
     /// Returns the compressed value, or nil if it should be stored uncompressed.

@@ -80,10 +80,10 @@ extension ValueCodec where Value == String {
 extension ValueCodec {
     /// Returns a codec that stores each value with its version in the data source, such as a row version, change number or commit time.
     ///
-    /// The version takes eight bytes and overrides the order of writes. While a value or its removal is cached, no lower version replaces
-    /// it, so a loader or writer that reads from a lagging database replica cannot restore an old value. A `set` of a lower version is
-    /// silently ignored, and a load of a lower version is returned but not stored. The version is forgotten when the value is evicted or
-    /// expires. In a versioned cache, ``Cache/remove(_:)`` throws `.invalidConfiguration`, so use ``Cache/remove(_:sourceVersion:)``.
+    /// The version takes eight bytes. A lower version never replaces a cached value or removal, even if it is written later. A loader or
+    /// writer that reads from a lagging database replica therefore cannot restore an old value. A `set` of a lower version is silently
+    /// ignored, and a load of a lower version is returned but not stored. The version is forgotten when the value is evicted or expires. In
+    /// a versioned cache, ``Cache/remove(_:)`` throws `.invalidConfiguration`, so use ``Cache/remove(_:sourceVersion:)``.
     /// - Parameter version: Returns a value's version. The versions of a key must never decrease, whichever process reads them.
     public func versioned(by version: @escaping @Sendable (Value) -> UInt64) -> ValueCodec {
         var codec = ValueCodec(

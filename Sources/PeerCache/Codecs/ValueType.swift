@@ -1,7 +1,7 @@
 /// Detects cached types with reference semantics, which would let one reader mutate a value that another reader shares.
 enum ValueType {
-    /// Returns whether a type is a class or actor, or an optional or collection of one. A structure that contains references does not
-    /// count, because otherwise `String` and `Data` would count too.
+    /// Returns whether a type is a class or actor, or an optional or collection of such objects. Returns false for a structure that
+    /// contains references, because even `String` and `Data` contain references.
     static func hasObjects(_ type: Any.Type) -> Bool {
         type is AnyObject.Type || (type as? any Container.Type)?.elements.contains(where: hasObjects) ?? false
     }

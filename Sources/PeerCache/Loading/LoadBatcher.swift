@@ -16,7 +16,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         /// The bytes of the keys. Empty until the loader is called.
         var loadingKeys: Set<[UInt8]> = []
     }
-    /// Where a load was requested, which may be inside another loader. Only loads with the same origin share a batch.
+    /// The context in which a load was requested, for example inside another loader. Only loads with the same origin share a batch.
     private struct Origin: Hashable, Sendable {
         var depth: Int
         var privateLoads: PrivateLoads?
@@ -26,9 +26,9 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
     private struct State {
         var batches: [UInt64: Batch] = [:]
-        /// The batch that still accepts keys, for each origin. A read made inside a loader must not join a batch of new requests. Otherwise
-        /// the loader would wait for those requests, whose own reads would join yet another batch. Under steady traffic, it would never
-        /// finish.
+        /// The batch that still accepts keys, for each origin. Origins are kept apart so that a loader's own reads never join a batch of
+        /// new requests. If they did, the loader would wait for that batch, whose loader would in turn wait for a later batch. Under steady
+        /// traffic, the first loader would never finish.
         var openBatches: [Origin: UInt64] = [:]
         var lastID: UInt64 = 0
 

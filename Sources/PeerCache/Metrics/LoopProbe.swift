@@ -8,8 +8,8 @@ struct LoopProbe: Sendable {
     let delays = StripedHistograms<CacheMetrics.SingleSeries>(.delays)
     private let pending = PendingProbes()
 
-    /// Probes every loop, once per second. If a loop's last probe is still pending, its delay so far is recorded instead, so that a
-    /// permanently blocked loop shows up in the metric.
+    /// Probes every loop. Called once per second. If a loop has not run its previous probe yet, this records how long that probe has been
+    /// waiting, so that a permanently blocked loop shows up in the metric.
     func probe(_ group: any EventLoopGroup) {
         let now = ClusterClock.monotonicNanoseconds
         for loop in group.makeIterator() {

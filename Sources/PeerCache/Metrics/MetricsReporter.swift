@@ -20,7 +20,7 @@ final class MetricsReporter: Sendable {
         var round: UInt64 = 0
         var timerCount = 0
     }
-    /// The most durations to report per second, in total and per histogram, because backends such as StatsD send a packet for each.
+    /// The maximum number of durations to report per second, in total and per histogram. Backends like StatsD send a packet per duration.
     private static let durationsMax = 2000, durationsPerHistogramMax = 100
     private let state = Lock(State())
     private let factory: any MetricsFactory
@@ -42,8 +42,8 @@ final class MetricsReporter: Sendable {
 
     private typealias Sample = (index: Int, metric: Metric, sample: MetricSample)
 
-    /// Reads all samples. Call this before taking the reporter's lock. Otherwise it can deadlock with a cache registration, which waits for
-    /// the reporter's lock while holding a lock that some samples need.
+    /// Reads all samples. Call this before taking the reporter's lock, to avoid a deadlock. Some samples need a lock that is held during
+    /// cache registration, and cache registration waits for the reporter's lock.
     private static func samples(_ stats: PeerStatistics) -> [Sample] {
         Metric.all.enumerated().flatMap { index, metric -> [Sample] in
             if metric.isProcessMetric || metric.name == Metric.loadDuration { return [] }
@@ -68,8 +68,8 @@ final class MetricsReporter: Sendable {
         state.withLock { state in
             state.round += 1
             for (index, metric, sample) in samples { report(index, metric, sample, &state) }
-            // Destroy the series that no longer have samples. Otherwise those of departed peers would accumulate with every deploy. Wait
-            // one extra report first, because a series may belong to a cache that was registered after `stats` was captured.
+            // Destroy the series that no longer have samples. Otherwise the series of departed peers would accumulate with every deploy.
+            // Wait for one more report first, because a series may belong to a cache that was registered after `stats` was captured.
             for (key, entry) in state.handlers where entry.round + 1 < state.round {
                 entry.handler.destroy()
                 state.handlers[key] = nil

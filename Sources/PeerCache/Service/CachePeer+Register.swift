@@ -2,7 +2,6 @@ internal import PeerCacheEngine
 internal import PeerCacheTier
 internal import PeerCacheQuorum
 
-/// Cache registration, which validates a cache's options and connects it to the features that it uses.
 extension CachePeer {
     /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:make:)``.
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
@@ -11,7 +10,7 @@ extension CachePeer {
             // Register in the store outside the registry's lock, because doing so may evict entries. Concurrent calls get the same index.
             do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { failure = error }
         }
-        // A standalone test peer runs a strict cache as primary-backup, without voters. On a single peer, the guarantees are the same.
+        // A standalone test peer runs a strict cache as a primary-backup cache. With only one peer, both kinds give the same guarantees.
         let votes = failure == nil && !cluster.lifecycle.isAlone ? options.quorumSizes.flatMap { voters.votes(of: $0) } : nil
         let secret = hashKey.hashSecret(cache: name)
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
@@ -42,7 +41,7 @@ extension CachePeer {
             engine.updater.cachesChanged(isStrict: cache.quorumSizes != nil)
             CacheHosting.announce(cache)
         } else if !isPlaced(cache) {
-            // Use a task, because a cache that another peer announced is registered on an event loop, which must not block.
+            // Use a task, because announced caches are registered on an event loop, and the event loop must not block.
             cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: false) }
         }
         return cache

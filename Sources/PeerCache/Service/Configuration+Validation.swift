@@ -113,7 +113,7 @@ extension CachePeerConfiguration {
             transport.limits.valueBytesMax = valueBytesMax
             // This limit is per connection. 1 MiB is enough for fifty callers with 10 kB values, including replication.
             transport.limits.outboundBytesMax = max(memory.bytes / 16, 2 * valueBytesMax, 1 << 20)
-            // The two limits on large values in transit do not grow with `memory`, because additional values would only wait in the buffer.
+            // These limits on large values in transit do not grow with `memory`. Higher limits would only leave more values waiting.
             transport.limits.largeBytesMax = 2 * valueBytesMax
             transport.limits.assemblyBytesMax = 3 * valueBytesMax
             transport.limits.requestsMax = limits.requestsPerPeerMax

@@ -2,7 +2,7 @@
 internal import Logging
 
 extension Settings {
-    /// The names of all settings. Those of `peercache-node` are included, because an application often shares its environment with a node.
+    /// The names of all settings. The list includes the settings of `peercache-node`, because applications often share its environment.
     package static let names = [
         "bind", "advertise", "peers", "dns", "cluster", "name", "zone", "role", "minimumPeers", "secret", "secretFile", "acceptedSecret",
         "acceptedSecretFile", "hashKey", "hashKeyFile", "tlsCertificate", "tlsKey", "tlsRoots", "tlsNames", "memory", "valueMax", "admin",
@@ -15,7 +15,7 @@ extension Settings {
         "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "OPTIMIZE",
         "PAGES", "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
     ]
-    /// Variables that give this package's scripts the path of a program. A value that is not a path is probably meant as a setting.
+    /// Variables that give this package's scripts the path of a program. If the value is not a path, the user probably meant a setting.
     private static let programVariables = ["PEERCACHE_NODE", "PEERCACHE_REDIS_SERVER"]
 
     /// Logs a warning for each variable that looks like a PeerCache setting but is unknown. This is not an error, because other programs
@@ -55,7 +55,7 @@ extension Settings {
 
     private static func normalized(_ variable: String) -> [Character] { Array(variable.uppercased().filter { $0.isLetter || $0.isNumber }) }
 
-    /// Returns the known variable that differs only by a typo or, failing that, a variable that ends in the same word.
+    /// Returns the known variable that differs only by a typo. If there is none, returns a known variable that ends in the same word.
     private static func closest(to variable: String, in known: [String]) -> String? {
         let typed = normalized(variable), suffix = typed.dropFirst("PEERCACHE".count)
         guard typed.count <= 64, suffix.count > 2 else { return nil }

@@ -9,7 +9,7 @@ internal import PeerCacheCore
 /// the option and its variable, and never contain a password.
 package struct Settings: Sendable {
     private let config: ConfigReader
-    /// The command-line options, which take precedence, or nil if the program has no options for these settings.
+    /// The command-line options, which take precedence over `config`. This is nil if the program has no options for these settings.
     private let options: [String: String]?
     /// Receives warnings about settings that are usable but probably not what was meant.
     package let logger: Logger
@@ -162,8 +162,8 @@ package struct Settings: Sendable {
         text.contains("@") || text.contains("://") || text.lowercased().contains("password=") ? "(redacted)" : "\"\(text)\""
     }
 
-    /// Names a setting for messages, as in `--secret-file (PEERCACHE_SECRET_FILE)`. A program without command-line options gets
-    /// `peercache.secretFile` in place of `--secret-file`.
+    /// Returns a setting's name for messages, such as `--secret-file (PEERCACHE_SECRET_FILE)`. If the program has no command-line options,
+    /// the name is `peercache.secretFile` instead of `--secret-file`.
     package func displayName(_ name: String) -> String {
         "\(options == nil ? "peercache.\(name)" : Self.option(name)) (\(Self.variable(name)))"
     }

@@ -27,7 +27,7 @@ public protocol TierStore: Sendable {
 
 /// An entry that a peer writes to a ``TierStore``.
 public struct TierEntry: Sendable, Hashable {
-    /// The key, which starts with `peercache:1:`. It has up to 1,294 bytes, or 1,806 if the cluster and cache names consist of colons.
+    /// The key, which starts with `peercache:1:`. It has at most 1,294 bytes, or 1,806 if the cluster and cache names contain colons.
     public let key: [UInt8]
     /// The value, which has `13...(n + 34)` bytes, where `n` is the size of the largest cache value.
     public let value: [UInt8]
@@ -36,7 +36,7 @@ public struct TierEntry: Sendable, Hashable {
 
     package init(key: [UInt8], value: [UInt8], lifetime: Duration?) { (self.key, self.value, self.lifetime) = (key, value, lifetime) }
 
-    /// The version, as 24 lowercase hexadecimal digits. Compare versions as strings, where higher is newer. The value also contains it.
+    /// The version, as 24 lowercase hexadecimal digits. Newer versions compare higher as strings. ``value`` also contains the version.
     public var version: String { Self.version(of: value) }
 
     /// Extracts the ``version`` from an entry's value, for stores that do not keep it separately.
