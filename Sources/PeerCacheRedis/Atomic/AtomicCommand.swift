@@ -21,7 +21,7 @@ struct AtomicCommand: Sendable {
     var isReadOnly = false
     /// Whether the body reads the values. This is false if it only needs to know which keys exist.
     var needsValues = true
-    /// The databases in which the body only reads or does plain writes such as `SET`. A strict cache is allowed only if it is in this set.
+    /// The databases in which the body only reads or does plain writes such as `SET`. Only these databases may be strict caches.
     var plainDatabases: Set<Int> = []
     /// Whether the body only performs plain writes such as `SET`, and therefore does not depend on the current state of its keys.
     var onlyOverwrites = false
@@ -93,7 +93,7 @@ struct KeySpace: Sendable {
         for step in plan.steps { replies.append(try update(DatabaseKey(step.key, in: database)) { step.operation.run(&$0) }) }
         let reply = plan.combine(replies)
         if case .ok = plan.combination, reply.isError {
-            // An `MSET` with an oversized value stores none of its values. The old values are removed, as they are for `SET`.
+            // If an `MSET` has an oversized value, store none of its values. Remove the keys' old values, like a failed `SET` does.
             for step in plan.steps { try update(DatabaseKey(step.key, in: database)) { $0.remove() } }
         }
         return reply

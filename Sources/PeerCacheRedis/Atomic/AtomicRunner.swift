@@ -11,7 +11,7 @@ struct AtomicRunner {
 
     /// The maximum number of keys that a script may use without listing them in `KEYS`. Each such key makes the script run again.
     private static let undeclaredKeysMax = 256
-    /// The time by which the lock timeout is extended whenever a script has to run again.
+    /// Each rerun of a script extends the lock timeout by this much.
     private static let rerunNanoseconds: Int64 = 20_000_000
     private static let concurrentWritesMax = 64
 
@@ -77,8 +77,8 @@ struct AtomicRunner {
         let groups = Dictionary(grouping: keys, by: \.database)
         for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
         // To avoid deadlocks, every port must lock caches in the same order. Sort by name, because ports may number their databases
-        // differently. Strict caches come first, because locking one may wait for a placement change. That change in turn waits for the
-        // locks in other caches, so the command must not hold any of those yet.
+        // differently. Lock strict caches first, because locking a strict cache may wait for a placement change. A placement change waits
+        // for the locks in primary-backup caches, so the command must not hold such locks yet.
         func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
         let ordered = groups.sorted { rank($0.key) < rank($1.key) }
         let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
@@ -133,9 +133,9 @@ struct AtomicRunner {
 
     /// Writes all keys, even if one of the writes fails, and returns the first error.
     ///
-    /// Keys of strict caches and keys whose lock was lost are written last, because these writes may wait for a placement change. The
-    /// change waits until the other keys are unlocked. If the waiting writes went first, they could use up the concurrency limit, and the
-    /// other keys would never get their turn to be written and unlocked.
+    /// Keys in strict caches and keys with a lost lock are written last, to avoid a deadlock. Writing such a key may wait for a placement
+    /// change, and the change waits until all other keys are written and unlocked. If the waiting writes started first, they could use up
+    /// the concurrency limit and keep the other keys from being written.
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
         let strict = keys.filter { server.store($0.database).isStrict }, lost = Lock<[DatabaseKey]>([])
         let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in

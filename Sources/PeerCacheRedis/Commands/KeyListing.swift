@@ -5,7 +5,7 @@ enum KeyListing {
     /// The maximum pattern length, which bounds the time spent matching each key.
     private static let patternBytesMax = 4096
     private static let keysMax = 1_000_000
-    /// The number of keys whose type is checked at once. It is small because the check reads the values, which may be large.
+    /// The number of keys whose types are checked in one batch. The batch is small because the check reads the values, which may be large.
     private static let typeLookupBatchSize = 8
 
     static func pattern(_ arguments: Arguments, at index: Int) throws(CommandError) -> Glob {

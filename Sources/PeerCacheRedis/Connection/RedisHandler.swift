@@ -11,7 +11,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// The upper bound for `window`, the number of commands that a client may have in flight. Large replies shrink `window`.
     private static let inFlightMax = 128
     private static let largeReplyBytes = 64 << 10
-    /// No new command starts while the client has this many bytes of commands in flight, or this many bytes of queued replies.
+    /// No new command starts if the client's commands in flight or its queued replies have reached this many bytes.
     private static let bytesMax = 1 << 20
     /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
     private static let flushThreshold = 64 << 10
@@ -29,10 +29,10 @@ final class RedisHandler: ChannelInboundHandler {
     private var queue = ReplyQueue()
     /// The command that is waiting for earlier, conflicting commands to finish.
     private var blocked: (work: Work, access: ReplyQueue.Access)?
-    /// The session state to restore if the running transaction fails, or nil if the transaction left the session unchanged. While this is
-    /// set, no other command runs or is parsed, because the transaction's outcome decides which database the next command uses.
+    /// The session state to restore if the running transaction fails. It is nil if the transaction did not change the session. While it is
+    /// set, no other command is parsed or run, because the transaction's outcome decides which database the next command uses.
     private var rollback: Session.Checkpoint?
-    /// The batches being collected. They start once the available input has been parsed.
+    /// The batches being collected. They start after the available input has been parsed.
     private var batches: [CommandBatch] = []
     /// This connection's share of ``RedisServer/inputBytes``.
     private var countedBytes = 0
@@ -90,7 +90,7 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        // Commands in flight keep running, because the client may have disconnected only because it does not need the replies.
+        // Let the commands in flight finish. The client may still want them to run, and may simply not need the replies.
         (isDraining, isClosed, blocked) = (true, true, nil)
         timeout?.cancel()
         input = ByteBuffer()

@@ -16,7 +16,7 @@ struct ServerLimits: Sendable {
     /// The time that each key adds to the lock timeout.
     static let lockTimeoutNanosecondsPerKey: Int64 = 500_000
 
-    /// Returns the monotonic time at which a command stops waiting for its key locks. This always leaves time for one attempt.
+    /// Returns the monotonic time at which a command stops waiting for its key locks. The deadline always allows at least one attempt.
     /// - Parameter start: The monotonic time at which the command's timeout began.
     func lockDeadline(keyCount: Int, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
         max(start + Self.lockTimeoutNanoseconds, ClusterClock.monotonicNanoseconds + 250_000_000)

@@ -8,7 +8,7 @@ internal import Synchronization
 final class CacheStore: KeyStore {
     private let cache: ByteCache
     private let expiry: ExpiryPolicy
-    /// Whether a load has failed. If the loader is registered only on another peer, a failure is the only way to learn that it exists.
+    /// Whether a load has failed. This reveals a loader that is registered only on another peer, which we cannot otherwise know about.
     private let hasLoadFailed = Atomic(false)
 
     init(cache: ByteCache) {

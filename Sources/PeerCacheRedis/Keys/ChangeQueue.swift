@@ -21,14 +21,14 @@ final class ChangeQueue: Sendable {
         case lead([PendingChange])
     }
 
-    /// Identifies a queue of updates. Scripts have a separate queue for each key, because they must run on the script threads, and a batch
-    /// runs entirely on the thread of its first caller.
+    /// Identifies a queue of updates. Each key has one queue for scripts and one for other commands. Scripts must run on the script
+    /// threads, but a whole batch runs on its first caller's thread, so the two kinds cannot share a batch.
     private struct QueueKey: Hashable {
         let key: [UInt8]
         let isScript: Bool
     }
 
-    /// The updates that are waiting in each queue. While a batch is in progress, its queue has an entry here, even if nothing is waiting.
+    /// The waiting updates of each queue. An entry exists whenever the queue has a batch in progress, even if no update is waiting.
     private let waiting = Lock<[QueueKey: [PendingChange]]>([:])
     private static let batchSizeMax = 256
     /// The time limit for running a batch, because scripts can be slow. Updates that have not started in time move to the next batch.

@@ -8,8 +8,8 @@ enum CollectionType: String, CaseIterable {
     case set = "PeerCacheSet01"
     case zset = "PeerCacheZset1"
 
-    /// Whether the old elements are kept if a write makes the collection too large. A hash is removed instead, like a string, because
-    /// clients use a hash as a single cached value.
+    /// Whether a collection keeps its old elements if a write would make it too large. An oversized hash is removed instead, like an
+    /// oversized string, because clients use a hash as a single cached value.
     var keepsElementsOnOverflow: Bool { self != .hash }
 
     /// The type marker. No UTF-8 text starts with these bytes, and other values are very unlikely to.

@@ -15,12 +15,12 @@ internal import PeerCacheStore
 /// tagged values cannot be batched or written to the tier.
 struct ExpiryPolicy: Sendable {
     private static let tick = Duration.milliseconds(Tick.milliseconds)
-    /// The longest time that a request or reply can be in flight. A lifetime that is computed from a reply can be too long by this much.
+    /// The longest time that a request or reply can be in flight. This delay can inflate a lifetime that we compute from a reply.
     private static let delayMax = Duration.seconds(3)
     private static let explicitTag = ValueTags([HashedTag(rawValue: 0x6578_706C_6963_6974)])
 
     private let defaultTTL: Duration?
-    /// The time added to the default TTL. It exceeds the 64 ms added to an explicit TTL, so that the two can be told apart.
+    /// The time added to the default TTL. An explicit TTL gets only 64 ms, so the stored lifetime reveals which kind of TTL a value has.
     private let defaultPadding: Duration
 
     init(defaultTTL: Duration?) {
@@ -62,8 +62,8 @@ struct ExpiryPolicy: Sendable {
         case .replace(let value):
             if hasDefaultTTL { return .store(value, ttl: stored(nil).ttl) }
             guard defaultTTL != nil, let entry, let remaining = entry.ttl else { return .replace(value) }
-            // A lifetime counts from the last write, so the rewrite shortens it to the remaining TTL. Add the explicit tag if the new
-            // lifetime looks like the default TTL, and remove the tag otherwise.
+            // Rewriting the value makes its lifetime equal to the remaining TTL, because a lifetime counts from the last write. If the new
+            // lifetime could be mistaken for the default TTL, tag the value as explicit. Otherwise remove that tag.
             if resemblesDefault(remaining) {
                 return entry.tags.isEmpty ? .store(value, ttl: remaining, tags: Self.explicitTag) : .replace(value)
             }

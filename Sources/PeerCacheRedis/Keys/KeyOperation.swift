@@ -85,8 +85,8 @@ struct KeyState {
         (hasDefaultTTL, isPersistent) = (false, false)
     }
 
-    /// If the new value is too large, removes the key and throws. The removal keeps a client that ignores the error from reading stale
-    /// data.
+    /// If the new value is too large, removes the key and throws. Without the removal, a client that ignores the error would keep reading
+    /// the old value.
     fileprivate mutating func checkLength() throws(CommandError) {
         guard isChanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
         remove()
@@ -94,7 +94,7 @@ struct KeyState {
     }
 }
 
-/// The effect of a command on one key. Because operations are values, several operations on a key can be combined into one atomic change.
+/// The effect of a command on one key. Operations are plain values, so several operations on a key can be combined into one change.
 enum KeyOperation: Sendable {
     /// Reads the value as a string, as `GET` does.
     case text

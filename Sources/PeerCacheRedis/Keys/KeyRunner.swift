@@ -108,15 +108,15 @@ struct KeyRunner: Sendable {
         return await store.withReadDeadline(keyCount: plan.steps.count) { await readSnapshot(plan, progress) }
     }
 
-    /// Reads several keys as one consistent snapshot. It first reads them without locks. If any key was written during that read, it reads
-    /// them again under locks. A strict cache always needs the locks, so its first read only serves to load missing keys.
+    /// Reads several keys as one consistent snapshot. The keys are first read without locks. If any key was written during that read, all
+    /// keys are read again under locks. A strict cache always needs the locks, so there the unlocked read only loads missing keys.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
         let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.failedReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
-        // The lock timeout normally starts now. But if an owner did not answer the read, it probably will not answer the lock request
-        // either, so count the time that has already been spent waiting.
+        // The lock timeout normally starts now. If an owner did not answer the read, start the timeout at the beginning of the read
+        // instead, because that owner probably will not answer the lock request either.
         let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.startStamp) else { return reply }
         do {

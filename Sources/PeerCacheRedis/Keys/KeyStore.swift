@@ -87,12 +87,12 @@ protocol KeyStore: Sendable {
 
     /// Whether this is a strict (quorum) cache, which supports only reads and plain writes.
     var isStrict: Bool { get }
-    /// If the cache is strict, throws the same error as ``change(_:_:)``, which strict caches do not support.
+    /// Throws if the cache is strict. The error is the same one that ``change(_:_:)`` throws in a strict cache.
     func refuseIfStrict() throws
     /// Locks and reads distinct keys. Call it inside `LockedKeys.retrying`. Returns nil if an owner runs a version without key locks.
     /// - Parameter valueBytesMax: The limit on the values' total size. Pass nil to read only metadata. A strict cache then reads nothing.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
-    /// Runs the reads of one command under one deadline, unless the cache has a loader.
+    /// Runs the reads of one command under one deadline. If the cache has a loader, there is no deadline.
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
     var now: Stamp { get }
     /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.
@@ -102,7 +102,7 @@ protocol KeyStore: Sendable {
 
     /// Calls `body` with the value and returns true on a hit. Returns false on a miss, and nil if the caller must use ``get(_:)``.
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool?
-    /// Like ``areUnchanged(_:since:)``, but asks no other peer. A false result is inconclusive, so the caller must then use that method.
+    /// Like ``areUnchanged(_:since:)``, but asks no other peer. False is inconclusive, so the caller must then use the async method.
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool
     /// Writes the value locally if possible. If this returns false, nothing changed and the caller must use ``set(_:_:ttl:)``.
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool
@@ -111,8 +111,8 @@ protocol KeyStore: Sendable {
 }
 
 extension KeyStore {
-    /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. The owner may have a lower
-    /// size limit than this peer, and both limits should have the same effect.
+    /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. Exceeding this peer's size
+    /// limit also removes the old value, and the owner's limit, which may be lower, should behave the same way.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         var keepsOnOverflow = false
         do {

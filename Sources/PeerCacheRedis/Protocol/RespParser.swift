@@ -141,7 +141,7 @@ package struct RespParser: Sendable {
     private mutating func skip(_ left: Int, _ input: inout ByteBuffer) -> Bool {
         let arrived = input.readableBytes - position
         if arrived > left || command.discardReason != nil {
-            // Leave the skipped bytes as a gap between the arguments. The gap is never larger than one read from the socket.
+            // Leave the skipped bytes in the buffer, unused. They never amount to more than one read from the socket.
             position += min(left, arrived)
         } else {
             input.moveWriterIndex(to: input.readerIndex + position)

@@ -58,7 +58,7 @@ struct KnownScript: Sendable {
             if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end
             """, 1, addIfPresent),
         KnownScript("return redis.call('INCRBY', KEYS[1], ARGV[1])", 1, add),
-        // The lock scripts of redis-py: release, extend and reacquire. The last two also have a variant from older versions.
+        // The lock scripts of redis-py: release, extend and reacquire. Extend and reacquire each have a second variant from older versions.
         KnownScript(lockScript("redis.call('del', KEYS[1])"), 1, removeIfEqual),
         KnownScript(lockScript(extendScript("if tonumber(newttl) <= 0 then return 1 end")), 3, extend),
         KnownScript(lockScript(extendScript("")), 3, extend),

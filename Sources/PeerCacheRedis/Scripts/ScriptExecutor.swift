@@ -6,7 +6,7 @@ internal import NIOPosix
 final class ScriptExecutor: TaskExecutor {
     private static let shared = ScriptExecutor()
 
-    /// The pool is small because each thread can use as much memory as one script is allowed.
+    /// The pool is small because each thread runs a script, and each script can use up to the script memory limit.
     private let threads = NIOThreadPool(numberOfThreads: min(4, max(2, System.coreCount)))
 
     private init() { threads.start() }

@@ -45,7 +45,7 @@ struct ScriptRun: Sendable {
             }
         }
         if let interruption { throw interruption }
-        // As in Redis, a script that throws keeps its writes. A script that hits a limit is cut off at an arbitrary point, so undo it.
+        // As in Redis, a script that throws keeps its writes. A script that hits a limit stops at an arbitrary point, so undo its writes.
         let (reply, keepsWrites): (Reply, Bool) =
             switch outcome {
             case .returned(let reply): (reply, true)
