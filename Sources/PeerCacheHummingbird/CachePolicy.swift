@@ -18,9 +18,9 @@ struct CachePolicy: Sendable, Hashable {
     var audience: Audience
     /// How long the response is fresh after it was generated.
     var freshMilliseconds: UInt64
-    /// How long the response may be served after it expires, while it is being regenerated.
+    /// How long an expired response may be served while a new response is being generated.
     var staleWhileRevalidateMilliseconds: UInt64
-    /// How long the response may be served after it expires, instead of an error.
+    /// How long an expired response may be served in place of an error.
     var staleIfErrorMilliseconds: UInt64
 }
 
@@ -43,7 +43,7 @@ extension CachePolicy {
         if let seconds {
             freshMilliseconds = UInt64(seconds) * 1000
         } else {
-            // Skip a response whose only lifetime is `Expires`, because that header is mostly used to mark a response as already expired.
+            // Do not cache a response whose only lifetime is `Expires`, because that header is mostly used to mark a response as expired.
             guard !needsExplicitLifetime, !fields.contains(.expires), let ttl = options.ttl else { return nil }
             freshMilliseconds = ttl.wholeMilliseconds
         }

@@ -15,7 +15,7 @@ enum CachedResponse: Sendable {
     case tooLarge
 }
 
-/// The request headers (from `Vary`) that select between a URL's cached responses. The request's scheme always selects as well.
+/// The request headers (from `Vary`) that distinguish a URL's cached responses. The request's scheme always distinguishes them too.
 struct Variants: Sendable {
     /// A random ID that is part of each variant's key, so that removing this record makes all variants unreachable.
     var id = UInt64.random(in: .min ... .max)
@@ -52,7 +52,7 @@ extension ValueCodec<CachedResponse> {
             case .page(let page):
                 let policy = page.policy, staleIfError = policy.staleIfErrorMilliseconds
                 var fields = page.response.headers
-                // Store the scheme in a `Connection` header, because every version of PeerCache drops that header when it decodes a page.
+                // Store the scheme in a `Connection` header. This is safe because all PeerCache versions drop that header when decoding.
                 fields[.connection] = page.scheme
                 bytes.reserveCapacity(page.body.readableBytes + 1024)
                 bytes.writeMultipleIntegers(2 as UInt8, policy.audience.rawValue, page.generatedAt)

@@ -48,7 +48,7 @@ struct CacheDirectives: Sendable, Hashable {
         }
     }
 
-    /// Parses a duration, and keeps the shortest if a directive is repeated. An invalid number counts as zero, and the maximum is a year.
+    /// Parses `text` as seconds, up to a year. Invalid text counts as zero. If the directive is repeated, the shortest duration wins.
     private static func shorter(_ seconds: Int?, _ text: Substring.UTF8View?) -> Int {
         let digits = Substring(text ?? "".utf8[...]).trimmed.filter { $0 != "\"" }
         let isNumber = !digits.isEmpty && digits.utf8.allSatisfy { 48...57 ~= $0 }

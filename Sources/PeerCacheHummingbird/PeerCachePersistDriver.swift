@@ -22,8 +22,8 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
     ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` is ignored. By default, a value
-    ///     has three replicas and two must acknowledge a write, so it survives a crash. If the options make the cache strict,
-    ///     ``create(key:value:expires:)`` throws, and so does ``set(key:value:expires:)`` without an expiry.
+    ///     has three replicas and two must acknowledge a write, so it survives a crash. In a strict cache, ``create(key:value:expires:)``
+    ///     always throws, and ``set(key:value:expires:)`` throws if `expires` is nil.
     public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2)) {
         var options = options
         options.keysAreSecret = true
@@ -45,8 +45,8 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     /// Stores a value, replacing any existing one.
     ///
-    /// If you remove a value that has an expiry, later calls without `expires` are ignored for that key. This lasts until the value would
-    /// have expired, or ten minutes at most. It prevents a request that began before a logout from restoring the session.
+    /// A request that began before a logout must not restore the session. So after you remove a value that has an expiry, this method
+    /// ignores writes to that key if `expires` is nil. It ignores them until the value would have expired, for at most ten minutes.
     /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value gets the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value)
@@ -64,7 +64,7 @@ public struct PeerCachePersistDriver: PersistDriver {
         for storageKey in [storageKeys.alternative, storageKeys.primary] {
             if try await cache.change(storageKey, { entry in (entry == nil ? .keep : .replace(bytes), entry != nil) }) { return }
         }
-        // The marker says that the key was just removed. If it cannot be read, throw, because writing anyway could undo a logout.
+        // Skip the write if a marker says that the key was just removed. If this read fails, throw, because a write could undo a logout.
         guard try await cache.get(storageKeys.removalMarker) == nil else { return }
         try await cache.change(storageKeys.primary) { entry in (entry == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
@@ -110,8 +110,8 @@ public struct PeerCachePersistDriver: PersistDriver {
         return nil
     }
 
-    /// Returns whether a value exists under `storageKey`, the hashed or plain key that a write is not going to use. That key almost never
-    /// has a value, so if no replica responds, this returns false and the write proceeds.
+    /// Returns whether `storageKey` has a value. A write calls this to check the storage key (hashed or plain) that it will not write. That
+    /// key almost never has a value, so if no replica responds, this returns false and the write proceeds.
     private func hasValue(_ storageKey: [UInt8]) async throws -> Bool {
         do { return try await cache.get(storageKey) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
@@ -130,8 +130,8 @@ public struct PeerCachePersistDriver: PersistDriver {
 /// The two cache keys under which a value may be stored: the hash of its key, or the plain key, which earlier PeerCache versions use.
 ///
 /// New values use the plain key while any member runs an earlier version, and the hashed key afterwards. A value under the plain key stays
-/// valid, and moves to the hashed key with the next write that has an expiry. Values never move back. Otherwise two instances that notice
-/// the end of the upgrade at different times could remove each other's writes.
+/// valid, and moves to the hashed key with the next write that has an expiry. Values never move back to the plain key. Instances notice the
+/// end of the upgrade at different times, so with moves in both directions they could remove each other's writes.
 private struct StorageKeys {
     let hashed: [UInt8]
     let plain: [UInt8]

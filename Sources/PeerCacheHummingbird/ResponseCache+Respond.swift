@@ -6,14 +6,14 @@ internal import PeerCache
 internal import PeerCacheCore
 
 extension ResponseCache {
-    /// The time to live of a marker, an entry that says that a URL has variants or is uncacheable. After a marker expires, concurrent
-    /// requests wait for one handler call, which stores the marker again. A cacheable response clears an uncacheable marker early.
+    /// The time to live of a marker. A marker is an entry that says that a URL has variants or is uncacheable. When a marker expires,
+    /// concurrent requests wait for one handler call, which stores a new marker. A cacheable response removes an uncacheable marker early.
     private static let markerTTL = Duration.seconds(86_400)
-    /// After a URL's body was too large to cache, how long its bodies of unknown length are streamed without trying to cache them.
+    /// The time to live of a `tooLarge` marker. While it exists, the URL's bodies of unknown length are streamed instead of cached.
     private static let streamingMarkerTTL = Duration.seconds(3_600)
     /// How long a stale page is served after an error before the handler is retried.
     private static let pauseAfterError = Duration.seconds(2)
-    /// The most cache lookups per request. This allows for the URL, its variant, and retries of both after a removal.
+    /// The maximum number of cache lookups per request. It is enough to look up the URL and its variant, and to retry both after a removal.
     private static let lookupsMax = 6
 
     /// Serves a request from the cache, or from the handler on a miss.
@@ -50,8 +50,8 @@ extension ResponseCache {
             if let result = load?.respond { return try result.get().forwarded(directives, pages.lastMiss(key)) }
             switch cached {
             case .page(let page) where !page.matchesScheme(of: directives):
-                // The cached page was made for another scheme. From now on, store one variant of the URL per scheme. Variants are used
-                // instead of separate keys so that removing the URL removes the pages of all schemes.
+                // The cached page was made for another scheme, so store one variant of the URL per scheme from now on. Unlike separate
+                // keys, variants are all removed when the URL is removed.
                 let byScheme = Variants(headerNames: [])
                 guard variants == nil, let variant = byScheme.key(urlKey, request, directives),
                     (try? await pages.set(urlKey, .varies(byScheme), ttl: Self.markerTTL)) != nil
@@ -99,7 +99,7 @@ extension ResponseCache {
         let cache: ResponseCache
         let directives: RequestDirectives
         let urlKey: String
-        /// The variants from which the key is derived, or nil if the key is the URL itself.
+        /// The URL's variants if this load is for one of them, or nil if the load's key is the URL itself.
         let variants: Variants?
         /// A page that is too stale to serve unless the handler fails. It was removed from the cache before the handler ran, so that other
         /// requests wait for the new page.

@@ -24,7 +24,7 @@ public struct ResponseCache: Sendable {
     ///   - name: The name of the cache, 1...128 bytes of UTF-8. Caches with different options need different names.
     ///   - bodyBytesMax: The largest body to cache, capped at the peer's value size limit. Larger bodies are streamed. Defaults to 1 MiB.
     ///   - options: The cache's options, five of which behave differently here. `ttl` applies to responses without a lifetime of their own.
-    ///     Such responses are served only to requests without `Cookie` or `Authorization`, and are not cached if `ttl` is nil. `staleFor`
+    ///     Such responses are served only to requests without `Cookie` or `Authorization`. If `ttl` is nil, they are not cached. `staleFor`
     ///     is the default and the maximum for `stale-while-revalidate` and `stale-if-error`. `softTimeout` defaults to zero, so no client
     ///     waits if a stale page is available. `memoryMax` defaults to half of the peer's store, so that clients cannot evict other caches
     ///     by requesting many URLs. `ttlJitter` also shortens the lifetimes that responses specify.
@@ -82,8 +82,8 @@ public struct ResponseCache: Sendable {
         return path.utf8.first == UInt8(ascii: "/") && key.utf8.count <= keyBytesMax ? key : nil
     }
 
-    /// The URLs whose handlers this task is running, by cache name. If the middleware is nested, the inner one bypasses the cache for these
-    /// URLs. Otherwise it would wait for the load that it is itself part of.
+    /// The URLs whose handlers this task is running, by cache name. If the middleware is nested, the inner middleware bypasses the cache
+    /// for these URLs. Otherwise it would wait for the outer middleware's load, which would deadlock.
     @TaskLocal private static var urlsInProgress: [String: [String]] = [:]
 
     func isInProgress(_ urlKey: String) -> Bool { Self.urlsInProgress[pages.name]?.contains(urlKey) ?? false }

@@ -129,7 +129,7 @@ struct AdminPage: Sendable {
                 <code>peer.cache(…)</code>.</p></section>
                 """
         }
-        // Each peer reports only its most read caches, so add the number that it left out. All peers have the same caches.
+        // Count the cluster's caches. All peers have the same caches, but each reports only its most read ones and how many it omitted.
         let count = status.reported.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
         let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
         let countText = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
@@ -162,7 +162,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// The unused caches, listed on one line because `peercache-node` has 16 databases and most applications use only one or two.
+    /// The unused caches. They share one line, because `peercache-node` has 16 databases and most applications use only one or two.
     private var idleCaches: HTML {
         let idle = caches.filter(\.isIdle)
         guard !idle.isEmpty else { return .none }

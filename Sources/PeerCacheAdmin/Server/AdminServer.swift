@@ -64,8 +64,8 @@ package final class AdminServer: Sendable {
         if isStopped { listener.close(promise: nil) }
     }
 
-    /// Registers a connection. At the limit, this makes room by closing the oldest connection that is not waiting for a response. Health
-    /// probes are not affected, because they send their request at once and disconnect as soon as they have the response.
+    /// Registers a connection. At the limit, this makes room by closing the oldest connection that is not waiting for a response. That does
+    /// not affect health probes, because they send their request immediately and disconnect after the response.
     private func admit(_ channel: any Channel) -> Bool {
         let (isAdmitted, displaced): (Bool, (any Channel)?) = state.withLock { state in
             guard !state.isStopped else { return (false, nil) }
@@ -91,7 +91,8 @@ package final class AdminServer: Sendable {
         }
     }
 
-    /// Starts a task that responds to a request. `send` is called once, on any thread, and the caller must then call ``responseWasSent(to:)``.
+    /// Starts a task that responds to a request. The response is passed to `send` exactly once, on any thread. After writing the response,
+    /// the caller must call ``responseWasSent(to:)``.
     fileprivate func handleRequest(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
         state.withLock { _ = $0.responding.insert(ObjectIdentifier(channel)) }
         // The task runs off the event loops, so that it does not delay cache requests.

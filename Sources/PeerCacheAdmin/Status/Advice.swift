@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// The kinds of tuning advice. They mirror the public `CachePeerConfiguration.Advice`, which is used to silence them.
+/// The kinds of tuning advice. They mirror the public `CachePeerConfiguration.Advice`, with which users silence advice.
 package enum AdviceKind: String, Sendable, CaseIterable {
     case uselessCache, softTimeout, moreMemory, oneZone, shortSecret
 }
@@ -20,11 +20,10 @@ extension PeerStatus.Cache {
 
     /// The timings of a cache on which advice is based.
     package struct Costs: Codable, Sendable {
-        /// The total time spent in the last minute on reads that missed the near cache, and on loader calls.
+        /// The total durations in the last minute of the reads that missed the near cache, and of the loader calls.
         package var readSeconds: Double
         package var loadSeconds: Double
-        /// Whether the average read was slower than the average load in each of the last ten minutes. Nil if unknown or there were no
-        /// reads.
+        /// Whether reads have been slower than loads on average for the last ten minutes. This is nil if unknown or if there were no reads.
         package var isUseless: Bool?
         /// The cache's ``CacheOptions/softTimeout``, or nil if it has no effect.
         package var softMilliseconds: Double?

@@ -12,7 +12,7 @@ package struct Finding: Sendable, Hashable {
     package var detail: String
     /// The remedy, or a note that no action is needed. It is empty if the cluster is healthy.
     package var remedy: String
-    /// The kind of advice, by which the finding can be silenced. It is nil for other findings.
+    /// The kind of advice, which users can silence. This is nil if the finding is not advice.
     package var advice: AdviceKind?
 
     static func good(_ title: String, _ detail: String) -> Finding { Finding(level: .good, title: title, detail: detail, remedy: "") }
@@ -251,6 +251,6 @@ extension ClusterStatus {
 }
 
 extension CacheTotals {
-    /// Whether the cache evicts entries to make room for new values, although fewer than one in twenty new values is ever read.
+    /// Whether the cache's new values cause evictions but are rarely read, meaning that there is less than one hit per twenty new values.
     fileprivate var isRarelyRead: Bool { evictions > 0 && isIrreplaceable != true && loads + writes > 1 && 20 * hits < loads + writes }
 }

@@ -63,7 +63,7 @@ package struct ClusterStatus: Sendable {
         }
     }
 
-    /// Whether this peer has lost contact with more than half of the members. It counts suspects, and dead members with no replacement.
+    /// Whether this peer has lost contact with more than half of the members. Suspects and unreplaced dead members count as lost.
     var mayBePartitioned: Bool {
         let lost = unreplacedDead.count, missing = lost + present.count { $0.status == .suspect }, total = lost + present.count
         return total > 2 && missing * 2 > total
@@ -93,14 +93,14 @@ struct CacheTotals: Sendable {
     /// Whether any peer can load values. Peers on earlier versions do not report this and are assumed to have a loader.
     var hasLoader = false
     var failure: PeerStatus.LoadFailure?
-    /// The seconds spent on reads and on loads during an average second.
+    /// The time spent on reads and on loads, in seconds per second.
     var costs: PeerStatus.Cache.Costs?
 
     var readCount: Double { near + own + peer + misses }
     /// Whether the cache is empty and was not used in the last minute.
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
-    /// The rate of reads that found a cached value. Neither `misses` nor `loads` counts all the other reads. A read that makes another peer
-    /// run the loader is not counted as a miss, and a miss in a cache with no loader causes no load. So the larger rate is subtracted.
+    /// The rate of reads that found a cached value, estimated as all reads minus the larger of `loads` and `misses`. Each of these rates
+    /// alone can be too low. `misses` omits reads that another peer loaded, and `loads` omits misses in a cache without a loader.
     var hits: Double { summedHits ?? max(0, readCount - max(loads, misses)) }
     /// The sum of each cache's own ``hits``. It is set only if these totals combine several caches.
     var summedHits: Double?
@@ -152,7 +152,7 @@ extension ClusterStatus {
             .sorted { ($1.sum.readCount, $0.name) < ($0.sum.readCount, $1.name) }.map(\.sum)
     }
 
-    /// The cluster's hit ratio with half, the current and double the memory. Nil if there were no reads or no peer reports estimates.
+    /// The cluster's hit ratio, and estimates for half and twice the memory. Nil if there were no reads or no peer reports estimates.
     var hitRatios: HitRatios? {
         let totals = Self.totals(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
         guard !reports.isEmpty else { return nil }
@@ -181,7 +181,7 @@ extension ClusterStatus {
         }
     }
 
-    /// A copy that omits the hot keys of caches with secret keys. This is needed because peers on earlier versions still report them.
+    /// A copy without the hot keys of caches whose keys are secret. Peers on earlier versions still report those hot keys.
     var withoutSecretKeys: ClusterStatus {
         let secret = Set(reported.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
         var status = self

@@ -90,7 +90,7 @@ package struct PeerStatus: Codable, Sendable {
         package var entries: Int
         package var bytes: Int
         package var evictions: UInt64?
-        /// Whether evictions lose data. We assume so for a cache without a loader if its keys are secret or its `ackedBy` is above 1.
+        /// Whether evictions lose data. We assume that they do if the cache has no loader, and has either secret keys or `ackedBy` above 1.
         package var isIrreplaceable: Bool?
         package var keysAreSecret: Bool?
         package var failure: LoadFailure?
@@ -118,7 +118,7 @@ package struct PeerStatus: Codable, Sendable {
         package var text: String
         /// The number of seconds since the first of these failures.
         package var seconds: Int
-        /// For how many more seconds stale values can be served for all keys. This is 0 if the stale window has ended or is disabled.
+        /// The number of seconds for which all keys can still be served stale. This is 0 if the stale window has ended or is disabled.
         package var staleSeconds: Int
 
         package init(text: String, seconds: Int, staleSeconds: Int) {
