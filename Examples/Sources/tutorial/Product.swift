@@ -6,7 +6,7 @@ struct Product: ResponseCodable {
     var name: String
 }
 
-/// Stands for a database: a file for each product.
+/// A stand-in for a database, which stores each product in its own file.
 enum Database {
     static func product(_ id: Int) -> Product? {
         print("reading product \(id)")
