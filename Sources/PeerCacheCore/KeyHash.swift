@@ -1,7 +1,7 @@
 internal import CXXHash
 
-/// The 192-byte secret with which a cache hashes its keys. It is derived from the cluster's hash key and the cache's name, so that an
-/// attacker cannot choose keys that collide or that all belong to one peer.
+/// The 192-byte secret with which a cache hashes its keys. It is derived from the cluster's hash key and the cache's name. The secret
+/// prevents an attacker from choosing keys that collide or that all belong to one peer.
 package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable {
     package static let byteCount = 192
     private let memory: Memory
@@ -18,7 +18,6 @@ package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable 
         deinit { start.deallocate() }
     }
 
-    /// Returns `nil` unless there are exactly 192 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == Self.byteCount else { return nil }
         memory = Memory(bytes)
@@ -31,7 +30,7 @@ package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable 
     package var description: String { "HashSecret(redacted)" }
     package var customMirror: Mirror { Mirror(self, children: [:]) }
 
-    /// Returns the key's XXH3-64 hash under this secret, in O(length) and without allocating.
+    /// Returns the key's XXH3-64 hash, computed with this secret. This takes linear time and does not allocate.
     package func hash(_ key: UnsafeRawBufferPointer) -> UInt64 { Self.hash(key, secretAt: memory.start) }
 
     /// Like ``hash(_:)``, but takes the secret's ``address``.

@@ -1,4 +1,4 @@
-/// The network address of a peer, which consists of a host name or IP address, without brackets, and a TCP port.
+/// The network address of a peer. It consists of a host name or IP address and a TCP port. An IPv6 address is stored without brackets.
 package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConvertible {
     package var host: String
     package var port: UInt16
@@ -22,7 +22,7 @@ package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConverti
         self.init(host: String(host), port: port)
     }
 
-    /// Returns whether `text` could be a host. It must have no brackets or whitespace, and either no colon or at least two, as in IPv6.
+    /// Returns whether `text` could be a host. A host has no brackets or whitespace. If it has colons, it has at least two, as in IPv6.
     package static func isHost(_ text: some StringProtocol) -> Bool {
         !text.contains { $0.isWhitespace || $0 == "[" || $0 == "]" } && text.count { $0 == ":" } != 1
     }

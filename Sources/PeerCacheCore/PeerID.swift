@@ -1,5 +1,5 @@
-/// Identifies one run of a peer with 128 random bits. Every start generates a new ID, so a response from a dead process cannot be mistaken
-/// for one from its successor.
+/// A random 128-bit number that identifies one run of a peer. Every start generates a new ID, so a response from a dead process cannot be
+/// mistaken for a response from the restarted process.
 @usableFromInline
 package struct PeerID: Hashable, Comparable, Sendable, CustomStringConvertible {
     @usableFromInline package var high: UInt64

@@ -27,12 +27,12 @@ package final class Engine: Sendable {
     ) {
         (self.cluster, self.store, self.loadsMax) = (cluster, store, loadsMax)
         (loaders, batches) = (TaskOwner(countMax: loadsMax), TaskOwner(countMax: loadsMax))
-        // The near cache shares an eighth of the memory with the sharer directory, which records which peers near-cache which keys. The
-        // directory gets the smaller part, because it needs only 32 bytes to track a near-cache entry of a few hundred bytes.
+        // An eighth of the memory is split between the near cache and the sharer directory, which records which peers near-cache each key.
+        // The directory gets the smaller part, because it needs only 32 bytes to track a near-cache entry of a few hundred bytes.
         let sharerBytes = memoryBytes / 64, nearBytes = memoryBytes / 8 - sharerBytes
         let near = NearStore(limits: .init(entriesMax: max(16, nearBytes / 128), costMax: nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: sharerBytes)
-        // The failure detector suspects a member for at least the lease's duration before it declares the member dead.
+        // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.
         let lease = LeaseKeeper(
             cluster: cluster, duration: gossip.period * gossip.suspicionFactor, writeDuration: gossip.rejectionSpan,
             isolationTimeout: isolationTimeout)

@@ -15,7 +15,7 @@ public final class MemoryTierStore: TierStore {
     /// Always returns the same dataset ID, because this store never loses a write.
     public func connect() async throws -> String { "memory" }
 
-    /// Returns the newest value of each key, or nil if it is missing or has expired.
+    /// Returns the newest value of each key. The result is nil for a key that is missing or has expired.
     public func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
         let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
         return items.withLock { items in

@@ -24,7 +24,7 @@ extension AdminPage {
 }
 
 extension ClusterStatus {
-    /// The processes that have a Redis port. An observer ("proxy") is not a member, so it has no ID and only its own admin page lists it.
+    /// The processes that have a Redis port. An observer ("proxy") is not a member, so it has no ID and appears only on its own admin page.
     var redisPorts: [(id: String?, title: String, stats: PeerStatus.RedisClients)] {
         var ports: [(id: String?, title: String, stats: PeerStatus.RedisClients)] = []
         if let stats = observerRedisClients { ports.append((nil, "This proxy", stats)) }

@@ -109,7 +109,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// Shortens a long peer name by dropping the leading words that it shares with another peer. Pod and host names often share a prefix.
+    /// Shortens a long peer name by dropping leading words that also begin another peer's name. Pod and host names often share a prefix.
     func abbreviated(_ title: String) -> String {
         guard title.count > 18 else { return title }
         let common = status.members.map(\.title).filter { $0 != title }.map { zip($0, title).prefix { $0 == $1 }.count }.max()
@@ -129,7 +129,7 @@ struct AdminPage: Sendable {
                 <code>peer.cache(…)</code>.</p></section>
                 """
         }
-        // Count the cluster's caches. All peers have the same caches, but each reports only its most read ones and how many it omitted.
+        // All peers have the same caches. Each peer lists only its most frequently read caches, and reports how many others it left out.
         let count = status.reported.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
         let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
         let countText = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
@@ -162,7 +162,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// The unused caches. They share one line, because `peercache-node` has 16 databases and most applications use only one or two.
+    /// Lists the unused caches on a single line. `peercache-node` has 16 databases, and most applications use only one or two of them.
     private var idleCaches: HTML {
         let idle = caches.filter(\.isIdle)
         guard !idle.isEmpty else { return .none }

@@ -55,7 +55,7 @@ extension HTML {
             """
     }
 
-    /// Renders text in which code is enclosed in backticks.
+    /// Renders text, and formats the parts between backticks as code.
     private static func prose(_ text: String) -> [HTML] {
         text.split(separator: "`", omittingEmptySubsequences: false).enumerated()
             .map { $0.offset.isMultiple(of: 2) ? "\(String($0.element))" : "<code>\(String($0.element))</code>" }

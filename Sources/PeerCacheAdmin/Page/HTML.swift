@@ -24,8 +24,8 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
 
     static func + (left: HTML, right: HTML) -> HTML { HTML(text: left.text + right.text) }
 
-    /// Escapes text for element content and quoted attributes. Control characters and bidirectional formatting characters, which would
-    /// change the direction of the surrounding text, are replaced with U+FFFD.
+    /// Escapes text for element content and quoted attributes. Control characters are replaced with U+FFFD. Bidirectional formatting
+    /// characters are replaced too, because they would change the direction of the surrounding text.
     static func escaped(_ text: String) -> String {
         var escaped = ""
         for scalar in text.unicodeScalars {

@@ -15,12 +15,12 @@ struct AdminAccessControl: Sendable {
     /// Returns the response that rejects the request, or nil if the request is allowed.
     func rejection(of request: AdminRequest) -> AdminResponse? {
         guard let token else {
-            // Prevent DNS rebinding. A web page can resolve its own domain to 127.0.0.1, but the browser then sends that domain as `Host`.
+            // Prevent DNS rebinding, in which a website points its domain at 127.0.0.1. Such requests carry that domain in `Host`.
             if let host = request.headers.first(name: "Host"), Self.isAddressOrLocalhost(host) { return nil }
             return .text(
                 .misdirectedRequest, "Other host names require an admin token. Use http://127.0.0.1 or http://localhost.")
         }
-        // `Host` needs no check here, because a browser sends the token only to the host for which it was entered.
+        // The `Host` header needs no check here, because a browser sends the token only to the host where the user entered the token.
         if Self.tokens(in: request.headers).contains(where: { Self.isEqual($0, token) }) { return nil }
         return .text(
             .unauthorized, "Send the admin token as a Bearer token, or as the password with any user name.",

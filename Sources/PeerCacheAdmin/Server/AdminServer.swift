@@ -64,8 +64,8 @@ package final class AdminServer: Sendable {
         if isStopped { listener.close(promise: nil) }
     }
 
-    /// Registers a connection. At the limit, this makes room by closing the oldest connection that is not waiting for a response. That does
-    /// not affect health probes, because they send their request immediately and disconnect after the response.
+    /// Registers a connection. If the connection limit is reached, the oldest connection that is not waiting for a response is closed.
+    /// Health probes are not affected, because they send their request immediately and disconnect after the response.
     private func admit(_ channel: any Channel) -> Bool {
         let (isAdmitted, displaced): (Bool, (any Channel)?) = state.withLock { state in
             guard !state.isStopped else { return (false, nil) }

@@ -18,9 +18,9 @@ extension PeerStatus {
 extension PeerStatus.Cache {
     package var readCount: UInt64 { near + own + peer + misses }
 
-    /// The timings of a cache on which advice is based.
+    /// The time that a cache spends on reads and loads. Tuning advice is based on these timings.
     package struct Costs: Codable, Sendable {
-        /// The total durations in the last minute of the reads that missed the near cache, and of the loader calls.
+        /// The total time spent in the last minute on reads that missed the near cache. `loadSeconds` is the total for loader calls.
         package var readSeconds: Double
         package var loadSeconds: Double
         /// Whether reads have been slower than loads on average for the last ten minutes. This is nil if unknown or if there were no reads.

@@ -251,6 +251,6 @@ extension ClusterStatus {
 }
 
 extension CacheTotals {
-    /// Whether the cache's new values cause evictions but are rarely read, meaning that there is less than one hit per twenty new values.
+    /// Whether the cache evicts entries to store values that are rarely read. "Rarely" means less than one hit per twenty new values.
     fileprivate var isRarelyRead: Bool { evictions > 0 && isIrreplaceable != true && loads + writes > 1 && 20 * hits < loads + writes }
 }

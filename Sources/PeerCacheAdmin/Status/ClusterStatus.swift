@@ -36,7 +36,7 @@ package struct ClusterStatus: Sendable {
     package var members: [Member]
     /// The kinds of advice that this peer's configuration silences.
     package var silenced: Set<AdviceKind> = []
-    /// The name by which findings refer to the memory limit: either the Swift property or the option of `peercache-node`.
+    /// The name of the memory limit, as shown in findings. It is either the Swift property or the command-line option of `peercache-node`.
     package var memorySetting = "`memory`"
     /// The statistics of this process's Redis clients. They are set only on an observer, because observers are not listed in ``members``.
     package var observerRedisClients: PeerStatus.RedisClients?
@@ -88,19 +88,19 @@ struct CacheTotals: Sendable {
     var entries = 0
     var bytes = 0
     var evictions = 0.0
-    /// Whether evictions lose data because the entries cannot be reloaded. This is true only if all peers that report the flag agree.
+    /// Whether evictions lose data because the entries cannot be reloaded. It is false if any peer reports false.
     var isIrreplaceable: Bool?
     /// Whether any peer can load values. Peers on earlier versions do not report this and are assumed to have a loader.
     var hasLoader = false
     var failure: PeerStatus.LoadFailure?
-    /// The time spent on reads and on loads, in seconds per second.
+    /// The number of seconds spent on reads and on loads, per second of elapsed time.
     var costs: PeerStatus.Cache.Costs?
 
     var readCount: Double { near + own + peer + misses }
     /// Whether the cache is empty and was not used in the last minute.
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
-    /// The rate of reads that found a cached value, estimated as all reads minus the larger of `loads` and `misses`. Each of these rates
-    /// alone can be too low. `misses` omits reads that another peer loaded, and `loads` omits misses in a cache without a loader.
+    /// The estimated rate of reads that found a cached value. Both `misses` and `loads` can undercount the real misses, so the larger is
+    /// used. `misses` omits reads whose value was loaded by another peer. `loads` omits misses in a cache without a loader.
     var hits: Double { summedHits ?? max(0, readCount - max(loads, misses)) }
     /// The sum of each cache's own ``hits``. It is set only if these totals combine several caches.
     var summedHits: Double?
@@ -152,7 +152,7 @@ extension ClusterStatus {
             .sorted { ($1.sum.readCount, $0.name) < ($0.sum.readCount, $1.name) }.map(\.sum)
     }
 
-    /// The cluster's hit ratio, and estimates for half and twice the memory. Nil if there were no reads or no peer reports estimates.
+    /// The cluster's hit ratio, and its estimated value with half or twice the memory. Nil if there were no reads or no peer has estimates.
     var hitRatios: HitRatios? {
         let totals = Self.totals(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
         guard !reports.isEmpty else { return nil }
@@ -181,7 +181,7 @@ extension ClusterStatus {
         }
     }
 
-    /// A copy without the hot keys of caches whose keys are secret. Peers on earlier versions still report those hot keys.
+    /// A copy of this status with all secret keys removed from the lists of hot keys. Peers on earlier versions still report secret keys.
     var withoutSecretKeys: ClusterStatus {
         let secret = Set(reported.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
         var status = self

@@ -1,4 +1,4 @@
-/// The current hit ratio, 0...1, and its estimates for half and double the memory. They help operators to size the store.
+/// The current hit ratio, 0...1, and the estimated ratios with half or double the memory. They help operators to size the store.
 package struct HitRatios: Sendable, Hashable {
     package var half: Double
     package var now: Double

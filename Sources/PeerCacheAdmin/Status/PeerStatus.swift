@@ -75,7 +75,7 @@ package struct PeerStatus: Codable, Sendable {
         package var name: String
         package var isStrict: Bool
         package var copies: Int
-        /// The numbers of reads that hit the near cache, the local store and another peer, followed by the number of misses.
+        /// `near`, `own` and `peer` count the reads that were served by the near cache, the local store and another peer, respectively.
         package var near: UInt64
         package var own: UInt64
         package var peer: UInt64
@@ -90,7 +90,7 @@ package struct PeerStatus: Codable, Sendable {
         package var entries: Int
         package var bytes: Int
         package var evictions: UInt64?
-        /// Whether evictions lose data. We assume that they do if the cache has no loader, and has either secret keys or `ackedBy` above 1.
+        /// Whether evictions lose data. This is assumed for a cache without a loader if its keys are secret or its `ackedBy` is above 1.
         package var isIrreplaceable: Bool?
         package var keysAreSecret: Bool?
         package var failure: LoadFailure?
@@ -118,7 +118,7 @@ package struct PeerStatus: Codable, Sendable {
         package var text: String
         /// The number of seconds since the first of these failures.
         package var seconds: Int
-        /// The number of seconds for which all keys can still be served stale. This is 0 if the stale window has ended or is disabled.
+        /// The seconds left until the first key can no longer be served stale. This is 0 if the stale window has ended or is disabled.
         package var staleSeconds: Int
 
         package init(text: String, seconds: Int, staleSeconds: Int) {
@@ -177,13 +177,13 @@ package struct PeerStatus: Codable, Sendable {
 }
 
 extension PeerStatus {
-    /// The number of periods in a trend, which covers ten minutes.
+    /// The number of ten-second periods in a trend. Together they cover ten minutes.
     package static let trendMax = 60
     /// The maximum number of caches in a status. More would not fit in a frame.
     package static let cachesMax = 128
     package static let regionsMax = 16
 
-    /// A copy with clamped values, so that sums over a thousand peers and their caches cannot overflow no matter what a peer reports.
+    /// A copy with clamped values. Whatever a peer reports, the values can be summed over a thousand peers and all caches without overflow.
     package var bounded: PeerStatus {
         var status = self
         for path in [

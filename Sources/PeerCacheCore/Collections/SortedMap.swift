@@ -1,6 +1,6 @@
 /// A dictionary that is sorted by key. State machines use it to stay deterministic, because the order of a `Dictionary` is random.
 ///
-/// Keys and values are in separate arrays, so `values` needs no copy. A lookup takes O(log n), and an insertion or removal O(n).
+/// Keys and values are in separate arrays, so reading `values` copies nothing. Lookups take O(log n). Insertions and removals take O(n).
 @usableFromInline
 package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence, Sendable {
     @usableFromInline var keyStorage: [Key] = []
@@ -33,7 +33,7 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
         }
     }
 
-    /// Changes the key's value in place, after inserting `initial` if there is none.
+    /// Changes the key's value in place. If the key is missing, `initial` is inserted first.
     @inlinable package mutating func change(_ key: Key, default initial: @autoclosure () -> Value, _ body: (inout Value) -> Void) {
         if !contains(key) { self[key] = initial() }
         change(key, body)

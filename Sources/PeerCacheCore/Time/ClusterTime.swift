@@ -1,8 +1,9 @@
-/// One peer's view of the cluster time, in milliseconds since 1970. It starts at the wall clock and then follows the monotonic clock, so
-/// wall-clock adjustments have no effect. The type reads no clock itself, and takes the time as a parameter.
+/// One peer's view of the cluster time, in milliseconds since 1970. It starts at the wall-clock time and then advances with the monotonic
+/// clock, so wall-clock adjustments have no effect. The type reads no clock itself, and takes the time as a parameter.
 ///
-/// If two peers are more than 10 s apart, one of them adopts the other's time (StoreLayout.md, "Stamps and clocks"). Moving forwards only
-/// expires some entries early. Moving backwards needs a new ID and an empty store, because old stamps would beat new writes.
+/// If two peers' times differ by more than 10 s, one peer adopts the other's time (StoreLayout.md, "Stamps and clocks"). Moving the time
+/// forwards only makes some entries expire early. To move it backwards, a peer needs a new ID and an empty store, because old stamps would
+/// beat new writes.
 package struct ClusterTime: Sendable {
     /// Two peers agree on the time if their times differ by at most this much.
     package static let offsetMillisecondsMax: UInt64 = 10_000
@@ -12,9 +13,9 @@ package struct ClusterTime: Sendable {
     package static let recentContactNanoseconds: Int64 = 20_000_000_000
     /// The most that this peer's time can advance in response to a single frame from another peer.
     private static let stepMillisecondsMax: Int64 = 10
-    /// How long another peer must keep reporting a different time before an established peer adopts that time. The delay stops a peer that
-    /// resumes after a pause from imposing a wrong time. Such a peer overstates its ``weight(members:at:)`` for up to
-    /// `recentContactNanoseconds`, because it still counts the members that it saw before the pause. So this delay must be longer.
+    /// An established peer adopts another peer's time only after the two have disagreed for this long. This delay must be longer than
+    /// `recentContactNanoseconds`. During that interval, a peer that resumes from a pause still counts the members that it saw before the
+    /// pause. Its ``weight(members:at:)`` is then too high, so without the delay it could impose a wrong time.
     private static let disagreementMilliseconds: Int64 = 30_000
     /// This peer forgets a disagreement if the disagreeing peer sends no handshake for this long. A rejected peer reconnects after 5 s.
     private static let disagreementTimeoutMilliseconds: Int64 = 20_000
@@ -36,7 +37,7 @@ package struct ClusterTime: Sendable {
     private let startedAt: Int64
     /// When this peer's time last advanced towards another peer's time, in monotonic milliseconds.
     private var lastAdjustedAt: Int64
-    /// A peer whose time disagrees with this peer's, and when the disagreement was first and last seen, in monotonic milliseconds.
+    /// The peer that disagrees about the time. `since` and `last` are the first and latest disagreements, in monotonic milliseconds.
     private var disagreement: (peer: PeerID, since: Int64, last: Int64)?
     /// The offset that `restart(at:)` will adopt.
     private var nextOffset: Int64?
@@ -63,7 +64,7 @@ package struct ClusterTime: Sendable {
         hybridClock.nextReading(above: clock, wallMilliseconds: milliseconds(at: now))
     }
 
-    /// Adds time during which the machine was suspended, because the monotonic clock does not count it.
+    /// Advances the time by the duration of a machine suspension, because the monotonic clock stops while the machine is suspended.
     package mutating func addSuspendedTime(milliseconds: Int64) { offset &+= milliseconds }
 
     // MARK: Other peers
@@ -77,8 +78,8 @@ package struct ClusterTime: Sendable {
 
     /// Merges the clock reading of a received frame. An old reading is accepted, because the frame may have been delayed.
     ///
-    /// A peer that is behind catches up by at most 0.1 % of the elapsed time. That is enough to correct normal drift, but too little for a
-    /// fast clock to drag the cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
+    /// If this peer is behind, it catches up by at most 1 ms per second. That is enough to correct normal drift, but too little for a fast
+    /// clock to drag the cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
     /// - Returns: `false`, without changing anything, if the reading is too far ahead.
     package mutating func merge(_ reading: UInt64, at now: Int64) -> Bool {
         let local = milliseconds(at: now), milliseconds = now / 1_000_000

@@ -8,16 +8,16 @@ package struct HybridLogicalClock: Sendable {
 
     package init() {}
 
-    /// The largest value whose milliseconds fit in 48 bits.
+    /// The latest time that a reading can represent, in milliseconds since 1970.
     package static let millisecondsMax: UInt64 = (1 << 48) - 1
 
-    /// Returns the milliseconds since 1970 of a reading, without its counter.
+    /// Returns a reading's time in milliseconds since 1970. The reading's counter is dropped.
     @inlinable package static func milliseconds(of reading: UInt64) -> UInt64 { reading >> 16 }
 
-    /// Returns the lowest reading within a millisecond. Given a duration, it returns the difference between readings that far apart.
+    /// Converts a time or a duration from milliseconds to the format of a reading, with a counter of zero.
     package static func reading(atMilliseconds milliseconds: UInt64) -> UInt64 { min(milliseconds, millisecondsMax) << 16 }
 
-    /// Returns a new reading that is higher than all earlier ones and not below `wallMilliseconds`, which counts from 1970.
+    /// Returns a new reading that is higher than all earlier readings. Its time is at least `wallMilliseconds` (milliseconds since 1970).
     package mutating func tick(wallMilliseconds: UInt64) -> UInt64 {
         let (next, overflow) = last.addingReportingOverflow(1)
         last = max(Self.reading(atMilliseconds: wallMilliseconds), overflow ? last : next)
@@ -33,8 +33,8 @@ package struct HybridLogicalClock: Sendable {
     /// Returns the current reading without advancing the clock.
     package func reading(wallMilliseconds: UInt64) -> UInt64 { max(last, Self.reading(atMilliseconds: wallMilliseconds)) }
 
-    /// Merges another peer's reading. Returns `false`, and changes nothing, if the reading is more than `offsetMillisecondsMax` ahead of
-    /// the wall clock, so that one faulty clock cannot drag the cluster along.
+    /// Merges another peer's reading. If the reading is more than `offsetMillisecondsMax` ahead of the wall clock, this changes nothing and
+    /// returns `false`. The limit keeps one faulty clock from dragging the cluster along.
     package mutating func merge(_ remote: UInt64, wallMilliseconds: UInt64, offsetMillisecondsMax: UInt64) -> Bool {
         guard Self.isAcceptable(remote, wallMilliseconds: wallMilliseconds, offsetMillisecondsMax: offsetMillisecondsMax) else {
             return false

@@ -1,4 +1,4 @@
-/// The current time, as passed to a state machine. Timers use the monotonic time, and records use the hybrid logical clock reading.
+/// The current time, as passed to a state machine. It has a monotonic time for timers, and a hybrid logical clock reading for records.
 @usableFromInline
 package struct Instant: Hashable, Comparable, Sendable {
     /// The monotonic time since an arbitrary origin.

@@ -1,4 +1,4 @@
-/// The byte store's unit of time. It counts 64 ms intervals since 1970 in 32 bits, and is compared with wrap-around.
+/// The byte store's unit of time. A tick is a 32-bit count of 64 ms intervals since 1970. Comparisons allow for wrap-around.
 @usableFromInline
 package struct Tick: Hashable, Sendable {
     @usableFromInline package var value: UInt32

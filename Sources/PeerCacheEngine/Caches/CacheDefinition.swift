@@ -12,7 +12,7 @@ package struct CacheDefinition {
     package var votes: (any Votes)?
     package var backingStore: (any BackingStore)?
     package var observers: [any WriteObserver] = []
-    /// Whether the data source may lag behind writes in other regions by ``CacheSettings/sourceLag``.
+    /// Whether a write in another region may take up to ``CacheSettings/sourceLag`` to reach this region's data source.
     package var hasLaggingSource = false
 
     package init(name: String, options: any CacheSettings, types: CacheTypes, secret: HashSecret, metrics: CacheMetrics) {
@@ -51,14 +51,14 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     package var codec: String
     /// Whether values carry a source version.
     package var isVersioned: Bool
-    /// The identities of the Swift types, which can be compared only between registrations in this process.
+    /// The identities of the Swift types. They are only meaningful within this process.
     package var local: [ObjectIdentifier]
     /// Whether values are class instances, or collections of them. See ``ValueType``.
     package var hasObjects = false
 
     package var description: String { "\(key) to \(value) by \(codec)" }
 
-    /// For a cache that only other peers have registered, the fingerprint that they announced. It is `nil` for any other cache.
+    /// The fingerprint that other peers announced, if only they have registered the cache. Otherwise it is `nil`.
     private var hostedFingerprint: UInt32?
 
     package init(key: String, value: String, codec: String, isVersioned: Bool, local: [ObjectIdentifier]) {
@@ -68,7 +68,7 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     /// The types of a cache that treats its keys and values as plain bytes.
     package static let untyped = CacheTypes(key: "bytes", value: "bytes", codec: "none", isVersioned: false, local: [])
 
-    /// Returns the types of a cache that only other peers have registered.
+    /// Returns the types of a *hosted* cache, which is a cache that other peers have registered but this peer has not.
     package static func hosted(fingerprint: UInt32, isVersioned: Bool) -> CacheTypes {
         var types = CacheTypes(key: "bytes", value: "bytes", codec: "of other peers", isVersioned: isVersioned, local: [])
         types.hostedFingerprint = fingerprint
@@ -83,7 +83,7 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
         return self != .untyped && (others == .untyped || others.isHosted)
     }
 
-    /// A hash of the types that peers compare. It is 0 for an untyped cache, which disables the check.
+    /// A hash of the types, which peers compare to detect a mismatch. It is 0 for an untyped cache, which disables the check.
     package var fingerprint: UInt32 {
         if let hostedFingerprint { return hostedFingerprint }
         return self == .untyped ? 0 : max(1, UInt32(truncatingIfNeeded: publicHash("\(key)\u{0}\(value)\u{0}\(codec)")))

@@ -5,10 +5,10 @@ package final class CacheRegistry: Sendable {
         var byIndex: [CacheIndex: UntypedCache] = [:]
         /// All caches by name, including those whose registration has failed.
         var byName: [String: UntypedCache] = [:]
-        /// The valid caches by the public hash of their name, for requests that carry the name as bytes.
+        /// The valid caches, keyed by the `publicHash` of their name. This index serves requests that carry the name as bytes.
         var byHash: [UInt64: UntypedCache] = [:]
         var firstError: (any Error)?
-        /// Caches that may still be in use although they have been replaced or their peer has been released.
+        /// The caches that were replaced, or whose peer was released. They may still be in use.
         var released: [ReleasedCache] = []
 
         mutating func release(_ caches: [UntypedCache]) {
@@ -41,9 +41,9 @@ package final class CacheRegistry: Sendable {
 
     package func recordError(_ error: any Error) { state.withLock { $0.firstError = $0.firstError ?? error } }
 
-    /// Returns the cache with this name if its types match, and otherwise adds a new cache. The new cache replaces an existing one that is
-    /// untyped or that only other peers have registered.
-    /// - Parameter make: Creates the cache under the registry's lock. It receives an error if the registration conflicts with another.
+    /// Returns the cache with this name if its types match, and otherwise adds a new cache. If the existing cache is untyped, or was
+    /// registered only by other peers, the new cache replaces it.
+    /// - Parameter make: Creates the cache while the registry is locked. It receives an error if an existing registration conflicts.
     package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
             let hasSameBytes = state.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true
@@ -75,7 +75,7 @@ package final class CacheRegistry: Sendable {
         }
     }
 
-    /// Drops the strong references to the caches, which refer back to the registry. Handles that the application still has keep working.
+    /// Breaks the reference cycles between the registry and its caches. The application's existing cache handles keep working.
     package func close() {
         state.withLock { state in
             let before = exchange(&state, with: State())

@@ -1,5 +1,5 @@
-/// The strategy by which local callers read and write keys: through the key's owner (``PrimaryBackupCache``) or a quorum of its voters
-/// (``StrictCache``). An option that changes how keys are read or written belongs behind this protocol.
+/// The strategy that local callers use to read and write keys. ``PrimaryBackupCache`` contacts the key's owner, and ``StrictCache``
+/// contacts a quorum of the key's voters. An option that changes how keys are read or written belongs behind this protocol.
 package protocol Consistency: Sendable {
     func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome
     /// Returns the key's fresh value from whichever peer stores it, without starting or waiting for a load.
@@ -17,7 +17,7 @@ package protocol Consistency: Sendable {
 package protocol KeyHolder: Sendable {
     /// Returns whether the key's local entry may be used without consulting other peers.
     func isLocalReplicaUsable(_ hash: UInt64) -> Bool
-    /// Returns the local value or cached absence that the key's owner may serve instead of the loader's result.
+    /// Returns the locally stored value or absence, if the key's owner may serve it in place of the loader's result.
     /// - Parameter known: The latest stamp that the reader knows for the key.
     func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback?
     /// Finds or loads a key that this peer owns, on behalf of all waiting readers.

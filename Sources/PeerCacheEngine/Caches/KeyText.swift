@@ -1,4 +1,4 @@
-/// Formats up to 64 bytes of a key for a message. Text is quoted and escaped to printable ASCII, and other keys are shown in hexadecimal.
+/// Formats up to 64 bytes of a key for a message. A text key is quoted and escaped to printable ASCII. A binary key is shown in hex.
 package struct KeyText: CustomStringConvertible {
     private static let bytesMax = 64
     private let bytes: [UInt8]
@@ -24,7 +24,7 @@ package struct KeyText: CustomStringConvertible {
 }
 
 extension String {
-    /// Whether the only control characters are line breaks and tabs. This rules out binary numbers and IDs that happen to be valid UTF-8.
+    /// Whether the string has no control characters except line breaks and tabs. This rejects binary keys that happen to be valid UTF-8.
     package var isPrintable: Bool {
         unicodeScalars.allSatisfy { 0x20..<0x7F ~= $0.value || $0.value >= 0xA0 || [0x09, 0x0A, 0x0D].contains($0.value) }
     }

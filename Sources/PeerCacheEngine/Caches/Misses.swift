@@ -23,7 +23,7 @@ extension WireMiss {
 }
 
 extension UntypedCache {
-    /// Returns how and when the key's previous entry left the local store. This is a single lookup under the store's lock.
+    /// Returns how and when the key's previous entry left the local store. This locks the store for a single lookup.
     func removalRecord(_ key: HashedKey) -> RemovalRecord? {
         key.withView { store.lastRemoval(id(key.hash), $0.bytes.bytes, now: freshnessCutoff(at: cluster.clock.tick())) }
     }
@@ -90,7 +90,7 @@ final class LostSlotTracker: Sendable {
         }
     }
 
-    /// Returns whether the slot has recently lost its data. This is so if, in any remembered placement, all of its replicas are now dead.
+    /// Returns whether the slot has recently lost its data, meaning that all of its replicas from some remembered placement are now dead.
     func covers(_ slot: Slot, copies: Int, now: UInt64) -> Bool {
         state.withLock { state in
             if state.placements.isEmpty { return false }

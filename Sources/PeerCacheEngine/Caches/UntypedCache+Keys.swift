@@ -1,5 +1,5 @@
-/// Lists a cache's keys page by page. Every member lists its own keys in bucket order, and may stop at a different bucket. A page ends at
-/// the earliest of those buckets, because the merged list is complete only up to there.
+/// Lists a cache's keys page by page. Every member lists its own keys in bucket order, but the members may stop at different buckets. A
+/// page ends at the earliest stopping point, because the merged list is incomplete after that point.
 extension UntypedCache {
     /// - Parameter cursor: The index of the first bucket to list. A bucket index has the same meaning on all peers.
     /// - Returns: A page of keys, and the cursor for the next page, or `nil` if this is the last one.
@@ -32,8 +32,8 @@ extension UntypedCache {
         for listing in listings { page.add(listing, secret) }
         let incomplete = page.incompleteSlots
         if !incomplete.isEmpty {
-            // Some slots are being transferred, so a single pass could miss a key while it moves. Two passes are enough, because an old
-            // replica keeps a slot until the new replica has all of it. A key that has left the old replica is listed in the second pass.
+            // Some slots are being transferred, so one pass could miss a moving key. Two passes are enough. The old replica keeps a slot
+            // until the transfer is complete, so if the first pass misses a key, the second pass finds it on the new replica.
             for _ in 0..<2 {
                 let query = WireListing(next: cursor, slots: incomplete)
                 guard let nextPass = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }
@@ -43,7 +43,7 @@ extension UntypedCache {
         let next = page.next, end = next < BucketIndex.count ? next : nil
         var keys: [[UInt8]] = [], unverified: [HashedKey] = []
         for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < next {
-            // If only a few voters listed the key, they may all have missed its removal, so verify it with a quorum read.
+            // If only a few voters listed the key, they may all have missed its removal. A quorum read checks that the key still exists.
             if let sizes = quorumSizes, tally.count <= sizes.copies - sizes.ackedBy {
                 unverified.append(HashedKey(bytes: key, hash: tally.hash))
             } else {
@@ -79,8 +79,8 @@ extension UntypedCache {
         }
     }
 
-    /// Queries all present members, including this peer. Returns `nil` if more than `maxUnresponsive` of them fail to respond or have a
-    /// different placement.
+    /// Queries all present members, including this peer. A member fails if it does not respond or has a different placement. Returns `nil`
+    /// if more than `maxUnresponsive` members fail.
     private func queryMembers(_ query: WireListing, _ routing: Routing, _ deadline: Deadline, maxUnresponsive: Int) async throws
         -> [WireListing]?
     {
@@ -127,8 +127,8 @@ extension UntypedCache {
 }
 
 extension CacheRequest {
-    /// Serves a listing request off the event loop, because it may scan thousands of buckets. The placement must match the caller's.
-    /// Otherwise, two peers could each think that the other owns a slot, and neither would list its keys.
+    /// Serves a listing request off the event loop, because it may scan thousands of buckets. This peer must have the same placement as the
+    /// caller. Otherwise, two peers could each think that the other owns a slot, and neither would list the slot's keys.
     func listKeys(under placement: UInt64) {
         guard let query = try? WireListing(message.body) else { return reply.reject(.malformed) }
         callers.offload(reply.connection) { [cache, reply] in

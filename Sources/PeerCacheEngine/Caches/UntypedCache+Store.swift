@@ -2,12 +2,12 @@
 extension UntypedCache {
     // MARK: Reading
 
-    /// Returns the time to pass to the store in order to find only fresh values. The store keeps expired values for the length of the stale
-    /// window, so this is `now` plus that window.
+    /// Returns `now` plus the stale window. The store keeps a value until its stale window ends, so a lookup with this later time finds
+    /// only fresh values.
     func freshnessCutoff(at now: Tick) -> Tick { now.later(by: staleWindow) }
 
-    /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` may run under the store's lock,
-    /// so it must not call the store. This method is not generic, because that would make it four times slower.
+    /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` must not call the store, because
+    /// the store may be locked. This method is not generic, because a generic version is four times slower.
     package func visitStored(
         _ key: KeyView, upTo limit: Int = .max, orExpired: Bool = false, withTags: Bool = false, _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
@@ -94,7 +94,7 @@ extension UntypedCache {
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = id(key.hash), now = cluster.clock.tick()
-        // A fill (a loaded value) shows that the cache has a loader, unless there is a backing store, whose values also arrive as fills.
+        // A fill is normally a loaded value, so it shows that the cache has a loader. But values from a backing store are fills too.
         if case .value(_, _, .fill, _) = content, backingStore == nil, !hasStoredLoadedValue.load(ordering: .relaxed) {
             hasStoredLoadedValue.store(true, ordering: .relaxed)
         }
@@ -116,21 +116,21 @@ extension UntypedCache {
         } == .stored
     }
 
-    /// Returns the value's TTL measured from its stamp, instead of from now.
+    /// Returns the value's full TTL, which is its age plus its remaining TTL.
     package func ttl(of found: FoundValue) -> Duration? {
         let age = cluster.ageMilliseconds(of: found.stamp)
         return found.ttlMilliseconds.map { Duration(milliseconds: $0.addingReportingOverflow(age).partialValue) }
     }
 }
 
-/// Maintains the near cache of this process, and tracks other peers' near-cache entries for keys that this peer owns.
+/// Maintains the near cache of this process. Also tracks which other peers have near-cached the keys that this peer owns.
 extension UntypedCache {
     // MARK: Local near cache
 
     /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
     package func nearToken(_ hash: UInt64) -> NearStore.Token? { usesNear ? near.token(hash: hash, cache: index.value) : nil }
 
-    /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older values from now on. `nil` drops any entry.
+    /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older values from now on. A `nil` stamp drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
         key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
     }
@@ -140,16 +140,16 @@ extension UntypedCache {
         _ = near.invalidate(hash: key.hash, cache: index.value, key: key.bytes, upTo: stamp)
     }
 
-    /// Returns the stamp below which a write invalidates near-cache entries. This is normally the write's own stamp. In a versioned cache,
-    /// however, the replaced entry can have a higher stamp than the write. The eviction watermark is at least that high, so use the
-    /// maximum.
+    /// Returns the stamp for invalidating near-cache entries after a write. Entries with a lower stamp are dropped. This is normally the
+    /// write's own stamp. In a versioned cache, however, the replaced entry can have a higher stamp than the write. The eviction watermark
+    /// is at least as high as the replaced entry's stamp, so the watermark is used if it is higher.
     package func nearInvalidationStamp(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
         types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
     }
 
     // MARK: Other peers' near caches
 
-    /// Records that the peer `other` may keep the value with this stamp in its near cache, so that it receives invalidations.
+    /// Registers the peer `other` for invalidations, because that peer may keep the value with this stamp in its near cache.
     /// - Returns: The invalidation sequence number for the response, or 0 if the value must not be near-cached.
     private func registerReader(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         guard usesNear, quorumSizes != nil || replicator.isServing(hash) else { return 0 }
@@ -176,7 +176,7 @@ extension UntypedCache {
         }
     }
 
-    /// Registers a reader for a value that was already read without the store's lock. Returns 0 if the value was replaced meanwhile.
+    /// Registers a reader for a value that has already been read. The store is not locked, so this returns 0 if the value has changed.
     func share(_ key: HashedKey, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         let number = registerReader(key.hash, stamp, with: other)
         return knownStamp(key) == stamp ? number : 0

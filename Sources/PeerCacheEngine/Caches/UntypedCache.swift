@@ -28,7 +28,7 @@ package final class UntypedCache: Sendable {
     package let usesNear: Bool
     /// Whether values are mutable objects, in which case each reader gets its own instance.
     package let copiesObjects: Bool
-    /// The slots on which this peer votes if the cache is strict, or `nil` for a primary-backup cache.
+    /// The slots for which this peer is a voter. This is `nil` unless the cache is strict.
     package let votes: (any Votes)?
     package let counters = StripedCounters<CacheCounter>()
     /// Counts failed operations by error code. See ``recordFailure(_:)``.
@@ -95,8 +95,8 @@ package final class UntypedCache: Sendable {
         enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
     }
 
-    /// Enables the two options that session stores need for safety. An untyped registration can enable these options on an existing cache,
-    /// but cannot change any others. The existing cache may be one that only other peers have registered.
+    /// Enables the two options that session stores need for safety. They are the only options that an untyped registration can change on an
+    /// existing cache. This also applies if only other peers have registered that cache.
     package func enableOptions(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
         if keysAreSecret {
             hasSecretKeys.store(true, ordering: .relaxed)
@@ -115,7 +115,7 @@ package final class UntypedCache: Sendable {
     /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
     package var quorumSizes: QuorumSizes? { votes?.quorumSizes }
 
-    /// The strategy for reads and writes. It refers back to this cache, so it is created on each use, which does not allocate.
+    /// The strategy for reads and writes. Storing it would form a reference cycle, so each use creates it. That does not allocate.
     package var consistency: any Consistency { if let votes { votes.strategy(for: self) } else { PrimaryBackupCache(cache: self) } }
 
     package var owner: KeyOwner { KeyOwner(cache: self) }
@@ -151,7 +151,7 @@ package final class UntypedCache: Sendable {
         fallbackLoads.tick()
         updateQueue.tick()
         compareSamples()
-        // If the store has no room for this now, the next tick tries again.
+        // If the store has no room to mark the cache as reloadable, the next tick tries again.
         if failure == nil, isReloadable { try? store.setReloadable(index) }
     }
 
@@ -196,7 +196,7 @@ extension UntypedCache {
         }
     }
 
-    /// Returns the tombstone that replaces the stored entry when the newer `value` cannot be stored.
+    /// Returns a tombstone to write in place of `value` if `value` cannot be stored. The tombstone removes the key's old entry.
     package func removal(by value: ByteBuffer) -> Content {
         .tombstone(version: types.isVersioned ? value.withUnsafeReadableBytes { SourceVersion.read($0) } : nil)
     }
@@ -208,7 +208,7 @@ extension UntypedCache {
     }
 }
 
-/// The underlying error of a load that was rejected because of overload. It lets `loadsRefused` count the reads that fail this way.
+/// The underlying error of a load that was rejected because of overload. Reads that fail with this error count as `loadsRefused`.
 struct TooManyLoads: Error, CustomStringConvertible {
     var description: String { "Too many loaders are running (`limits.loadsMax`), or too many callers are waiting for one load." }
 }

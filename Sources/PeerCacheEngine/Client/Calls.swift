@@ -8,7 +8,7 @@ extension UntypedCache {
         case found(FoundValue)
         /// The peer has no value. The stamp is the peer's latest known stamp for the key, which covers removals and evictions.
         case absent(Stamp)
-        /// The peer will never send the value, for example because its cache of that name has different types.
+        /// The peer will never send the value, for example because it registered the cache with different types.
         case refused
         case unknown
     }

@@ -2,7 +2,7 @@
 // uses ``KeyClient`` to route it to the key's owner. The owner's side is in `OwnerReads.swift` and `OwnerWrites.swift`.
 
 extension UntypedCache {
-    /// Reads a key from the local store, its owner or voters, another replica, or the loader. Returns `nil` if the key has no value.
+    /// Reads a key. The value may come from the local store, from another peer or from the loader. Returns `nil` if the key has no value.
     ///
     /// - Parameter reason: The miss reason to record if the caller has rejected an earlier result.
     /// - Throws: The loader's error if the loader ran in this process, and otherwise ``EngineError`` or `CancellationError`.
@@ -30,7 +30,7 @@ extension UntypedCache {
         return outcome
     }
 
-    /// Reads a key without loading it. The result is not near-cached, because owners do not register such readers for invalidations.
+    /// Reads a key without loading it. The result is not near-cached, because the owner sends no invalidations for this kind of read.
     package func readStored(_ key: HashedKey) async throws -> FoundValue? {
         let found = try await readCachedUncounted(key)
         recordRead(key, found?.source ?? .absent)
@@ -50,7 +50,7 @@ extension UntypedCache {
         return try await sharedOutcome(key, callerCanLoad: callerCanLoad)
     }
 
-    /// Reads a key, and shares its load with all other readers.
+    /// Reads a key. If the key has to be loaded, all of its readers share one load.
     func sharedOutcome(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         if !pendingRemovals.covers(key, of: self) {
             let fence = invalidationFence(for: key), outcome = try await consistency.read(key, callerCanLoad: callerCanLoad)
@@ -63,7 +63,7 @@ extension UntypedCache {
 
     /// Removes a value that cannot be decoded, and loads the key again.
     package func replace(undecodable key: HashedKey) async throws -> FoundValue? {
-        // The tombstone supersedes the entry on all replicas, and the following load gets a still higher stamp.
+        // The tombstone supersedes the entry on all replicas. The load that follows gets a higher stamp than the tombstone.
         _ = try await consistency.write(.tombstone(), to: key)
         return try await read(key, after: .undecodable)
     }
@@ -92,9 +92,9 @@ extension UntypedCache {
     }
 }
 
-/// Routes an operation to the key's owner, and retries it at the next owner if the first fails. ``CallerOperation`` decides each step.
+/// Routes an operation to the key's owner. If that owner fails, it retries at the new owner. ``CallerOperation`` decides each step.
 package struct KeyClient {
-    /// The cache's own cluster, or that of another region.
+    /// The cluster that receives the requests. It is either the cache's own cluster or the cluster of another region.
     package let cluster: Cluster
 
     package init(cluster: Cluster) { self.cluster = cluster }
@@ -105,7 +105,7 @@ package struct KeyClient {
         case failed(CallerOperation.Event, (any Error)? = nil)
     }
 
-    /// - Parameter attempt: Performs one step, which is a request to the owner or, for a read, a fallback to the replicas or the loader.
+    /// - Parameter attempt: Performs one step. A step is a request to the owner, but reads can also fall back on replicas or the loader.
     package func run<Result>(
         _ kind: CallerOperation.Kind, _ hash: UInt64,
         _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
@@ -320,7 +320,7 @@ extension PrimaryBackupCache {
         for replica in routing.replicas(key.hash, copies: cache.options.copies) where replica != unresponsive {
             var found: FoundValue?
             if replica == routing.me {
-                // If this peer has not been connected to the owner recently, it may have missed removals, so its own replica is unusable.
+                // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.
                 let isCurrent = owner.map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
                 if cache.owner.isLocalReplicaUsable(key.hash), isCurrent { found = cache.storedValue(key, orExpired: orExpired) }
             } else if case .value(let value, _, _) = await cluster.call(
@@ -346,7 +346,7 @@ extension PrimaryBackupCache {
         try await write(content, to: key, olderThan: nil)
     }
 
-    /// - Parameter written: `nil` for an ordinary write. A journal replay passes the journaled stamp, to remove only older entries.
+    /// - Parameter written: `nil` for an ordinary write. A journal replay passes its write's stamp, and removes only older entries.
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
             guard case .send(let owner) = step else { return .failed(.refused(hasSamePlacement: true), notServingError) }
@@ -428,8 +428,8 @@ extension PrimaryBackupCache {
     }
 
     /// Returns a failed attempt for a key that this peer owns but cannot serve right now. The caller retries if a takeover is running or
-    /// the ownership lease has lapsed. It does not retry if this peer has not joined its cluster yet, because `prepare` has already waited
-    /// for the peer to join.
+    /// the ownership lease has lapsed. The caller does not retry if this peer has not joined its cluster yet, because `prepare` has already
+    /// waited for the peer to join.
     func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
         guard cache.replicator.lease.hasLapsed else {

@@ -1,4 +1,4 @@
-// The caller's side of `update`, which reads a key at its owner and then writes it if it has not changed.
+// The caller's side of `update`. An update reads a key at its owner, and then writes the new value unless the key has changed meanwhile.
 
 extension UntypedCache {
     /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write, and its errors are rethrown.
@@ -70,7 +70,7 @@ extension PrimaryBackupCache {
         _ key: HashedKey, _ deadline: Deadline, wantsUpdateLock: Bool, _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> KeyClient.Attempt<Result> {
         let lockToken = await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock, until: deadline.nanoseconds)
-        // If the wait timed out, a transaction still has the key locked. Stop here, so that `decide` never sees a partial transaction.
+        // After a timeout, a transaction may still hold the key's lock. Return early, so that `decide` never sees a partial transaction.
         if cache.updateQueue.blocksWrite(of: key.bytes, updateLock: lockToken) { return notServing() }
         guard let versioned = await cache.owner.readForUpdate(at: key, updateLock: lockToken) else { return notServing() }
         // Release the key's update lock if we return without writing.

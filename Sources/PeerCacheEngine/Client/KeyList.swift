@@ -1,4 +1,4 @@
-/// The distinct, encoded keys of a batch read. The list finds duplicates by routing hash, because a `Set` would hash each key again.
+/// The distinct, encoded keys of a batch read. Duplicates are found with each key's routing hash. A `Set` would hash each key again.
 @usableFromInline
 package struct KeyList: Sendable {
     /// The keys in the format of ``WireKeys``. Keys that exceed the size limit are included, but must not be sent.
@@ -72,7 +72,7 @@ package enum BatchResult: Sendable {
 package final class BatchValue: Sendable {
     package let found: FoundValue
     package let key: HashedKey
-    /// The key's near-cache token from before the read.
+    /// The key's near-cache token, taken before the read began.
     package let token: NearStore.Token?
 
     init(_ found: FoundValue, _ key: HashedKey, _ token: NearStore.Token?) { (self.found, self.key, self.token) = (found, key, token) }

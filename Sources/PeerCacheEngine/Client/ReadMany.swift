@@ -10,8 +10,8 @@ extension UntypedCache {
 
     /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
     /// - Parameters:
-    ///   - deadline: A monotonic time in nanoseconds. Operations that might not finish by then are not started. Each is assumed to take
-    ///     twice as long as the slowest one so far.
+    ///   - deadline: A monotonic time in nanoseconds. An operation starts only if the time left is more than twice the duration of the
+    ///     slowest operation so far.
     ///   - operation: The operation, which receives the index of a key.
     /// - Returns: The results with their indices, in no particular order.
     package func loadMany<Output: Sendable>(
@@ -52,7 +52,7 @@ extension UntypedCache {
 
 /// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners.
 extension PrimaryBackupCache {
-    /// The maximum total size of the keys in one request, which must fit in a frame.
+    /// The maximum total size of the keys in one request. The request must fit in a frame.
     private static let batchBytesMax = 128 * 1024
 
     /// The keys to request from one owner. The requests are sent one after another, because a single request can already make the owner
@@ -235,7 +235,7 @@ extension PrimaryBackupCache {
         }
         cache.counters.add(.peerHits, UInt64(hits))
         cache.counters.add(.missedUntold, UInt64(misses))
-        // The owner ran out of time or space for the remaining keys. Request them in another batch, or individually if they are few.
+        // The owner ran out of time or space for the remaining keys. If many remain, send another batch. Otherwise, read them one by one.
         let remaining = batch.indices.count - hits - misses
         guard remaining > LoadLimiter.maxConcurrency, hits + misses > 0, !isUnloaded else { return }
         requests.indices += batch.indices.filter { if case .unresolved = results[$0] { true } else { false } }

@@ -1,6 +1,6 @@
-/// Records this peer's writes until the keys' owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner fails first,
-/// the new owner may still have the key's old value. The journal then asks ``PendingRemovals`` to remove the old value, which is called
-/// *replaying* the write. The write may be lost, but the old value cannot reappear.
+/// Records this peer's writes until the keys' owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner fails before
+/// replicating a write, the new owner may still have the old value. The journal then *replays* the write, which means that it asks
+/// ``PendingRemovals`` to remove the old value. The write may be lost, but the old value cannot reappear.
 package final class WriteJournal: Sendable {
     private struct State {
         var journal: CallerJournal
@@ -27,7 +27,6 @@ package final class WriteJournal: Sendable {
         state = Lock(State(journal: CallerJournal(bytesMax: min(4 << 20, bytesMax))))
     }
 
-    /// The number of writes that are waiting to be replicated.
     package var count: Int { state.withLock { $0.journal.count } }
 
     package func record(_ key: HashedKey, of cache: UntypedCache, _ stamp: Stamp, at owner: PeerID) {
@@ -40,10 +39,10 @@ package final class WriteJournal: Sendable {
         state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } }
     }
 
-    /// Asks live owners how far they have replicated, and replays the writes of owners that are gone. Called every 100 ms and whenever the
-    /// membership changes.
-    /// - Parameter wasDeclaredDead: Whether this peer was declared dead. If so, all entries are replayed, as if its lease had lapsed. The
-    ///   lease may still be valid, because members whose connections to this peer are refused can declare it dead early.
+    /// Asks live owners how far they have replicated. If an owner is gone, replays the writes that were sent to it. Called every 100 ms and
+    /// whenever the membership changes.
+    /// - Parameter wasDeclaredDead: Whether this peer was declared dead. If so, all entries are replayed, even if this peer's ownership
+    ///   lease is still valid. Members can declare a peer dead before its lease lapses if their connections to it are refused.
     package func tick(wasDeclaredDead: Bool = false) {
         let view = cluster.routing.view, generation = lease.generation
         let holdsLease = !wasDeclaredDead && (cluster.isObserver || lease.isHeld)

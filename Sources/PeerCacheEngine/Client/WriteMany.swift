@@ -115,7 +115,7 @@ extension UntypedCache {
                 unwritten.append(UnwrittenPair(index))
                 continue
             }
-            // Journal the write in case a replica has missed it. This peer could be partitioned before it can repair that replica.
+            // Journal the write in case a replica has missed it. A network partition could keep this peer from repairing that replica.
             if !stored.others.isEmpty { writes.journal.record(key, of: self, stored.stamp, at: cluster.me) }
             for replica in stored.others where !replicaIDs.contains(replica) { replicaIDs.append(replica) }
             pendingRemovals.discard(key, of: self, upTo: sequenceNumber)
@@ -125,7 +125,7 @@ extension UntypedCache {
         return unwritten
     }
 
-    /// Waits until the replicas have received all earlier writes. Returns `false` if a replica is slow, although the writes still arrive.
+    /// Waits until the replicas have received all earlier writes. Returns `false` if a replica is slow, but does not cancel the writes.
     private func waitForReplicas(_ replicaIDs: [PeerID]) async -> Bool {
         await withTaskGroup(of: Bool.self) { [cluster] group in
             for replica in replicaIDs {
@@ -173,8 +173,8 @@ extension UntypedCache {
                     continue
                 }
                 let key = pairs[index].key
-                // The response contains only the stamp of the batch's first write. That stamp works for this key too, because it lies
-                // between the stamps of the key's old entry and its new one.
+                // The response contains only the stamp of the batch's first write. That stamp works for this key too, because it is newer
+                // than the key's old entry and no newer than the key's new entry.
                 PrimaryBackupCache(cache: self).acknowledged(key, firstStamp, by: owner)
                 dropNear(key, below: nil)
                 pendingRemovals.discard(key, of: self, upTo: sequenceNumber)

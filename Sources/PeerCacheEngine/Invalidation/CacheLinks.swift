@@ -10,7 +10,7 @@ package final class CacheLinks: Sendable {
     }
 
     private struct State {
-        /// The links by the name of the new cache. The table is bounded, because only caches that this peer knows have an entry.
+        /// The links, keyed by the name of the new cache. The table is bounded, because only caches known to this peer have an entry.
         var links: [String: Link] = [:]
         /// The caches in which this process has invalidated anything.
         var invalidated: Set<CacheIndex> = []
@@ -40,9 +40,8 @@ package final class CacheLinks: Sendable {
         return names.compactMap { caches[$0] }
     }
 
-    /// Activates the links whose two caches are both known. Called every 100 ms, and before each invalidation.
-    /// A cache may have stale entries if this process invalidated entries in its linked cache before the link was active. Such a cache is
-    /// emptied when the link is activated.
+    /// Activates each link for which this peer knows both caches. Called every 100 ms, and before each invalidation. If one cache had
+    /// invalidations in this process before the link was active, the other cache has missed them. The other cache is therefore emptied.
     func activateLinks() {
         for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
             guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil else { continue }

@@ -1,7 +1,7 @@
 /// A removal that every member must acknowledge, such as `removeAll()` or `removeAll(tagged:)`.
 ///
-/// The first round reads the clocks of all members, so that the removal's stamp is above every earlier write. The second round sends the
-/// removal, and is repeated as ``RemovalRounds`` decides. All rounds and retries share one deadline.
+/// The first round reads the clocks of all members, so that the removal gets a higher stamp than every earlier write. The second round
+/// sends the removal. ``RemovalRounds`` decides whether to repeat the second round. All rounds and retries share one deadline.
 struct ClusterRemoval: Sendable {
     /// One attempt to reach all members.
     struct Attempt: Sendable {
@@ -22,7 +22,7 @@ struct ClusterRemoval: Sendable {
 
     private static let retryIntervalNanoseconds: Int64 = 20_000_000
 
-    /// The cache's own cluster, or that of another region.
+    /// The cluster to remove from. It is either the cache's own cluster or the cluster of another region.
     let cluster: Cluster
     let cache: UntypedCache
     /// The deadline for all rounds, in monotonic nanoseconds.
@@ -32,7 +32,7 @@ struct ClusterRemoval: Sendable {
     let send: @Sendable (Attempt, MemberRecord) async -> Bool
 
     /// Runs the removal and returns its stamp.
-    /// - Parameter earlier: To send a completed removal again, the stamp that it returned.
+    /// - Parameter earlier: The stamp of a completed removal that should be sent again, or `nil` for a new removal.
     /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
     func run(repeating earlier: Stamp? = nil) async throws -> Stamp {
         if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).noOwnerError }
@@ -59,7 +59,8 @@ struct ClusterRemoval: Sendable {
         }
     }
 
-    /// Reads all members' clocks, and returns whether all responded. It uses at most half of the time, leaving the rest for the removal.
+    /// Reads all members' clocks, and returns whether all responded. The wait is limited to half the time left until the deadline, so that
+    /// there is still time to send the removal.
     private func readClocks() async -> Bool {
         let now = ClusterClock.monotonicNanoseconds, attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
         let responders = await Self.sendToAll(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }

@@ -27,12 +27,12 @@ package final class PendingRemovals: Sendable {
     }
 
     private struct State {
-        /// The pending items, each with the sequence number from when it was last enqueued. If an item is enqueued again while it is being
-        /// retried, the number changes. That shows that the item needs another attempt.
+        /// The pending items. Each time an item is enqueued, it gets a new sequence number. If the number changes during a retry, the item
+        /// was enqueued again and needs another attempt.
         var items: [Item: UInt64] = [:]
-        /// The retry queue. `next` is consumed from its end, and then refilled from `queued`. Both may contain completed items.
+        /// The retry queue. Items are popped from the end of `next`, which is refilled from `queued`. Both may contain completed items.
         var next: [Item] = [], queued: [Item] = []
-        /// The pending tags of each cache, each with the sequence number of its latest request.
+        /// The pending tags of each cache. Each tag has the sequence number of its latest invalidation.
         var tags: [CacheIndex: [HashedTag: UInt64]] = [:]
         var running = 0
         var bytes = 0
@@ -60,7 +60,7 @@ package final class PendingRemovals: Sendable {
     /// The number of pending keys, tags and caches.
     package var pendingCount: Int { state.withLock { $0.tags.values.reduce($0.items.count) { $0 + $1.count - 1 } } }
 
-    /// Returns whether the key's invalidation is pending, so that other peers' values for it may be stale.
+    /// Returns whether the key's invalidation is pending. If it is, values from other peers may be stale.
     package func covers(_ key: HashedKey, of cache: UntypedCache) -> Bool {
         if isIdle { return false }
         return state.withLock { $0.items[.key(OwnedKey(key, of: cache))] != nil || $0.items[.cache(cache.index)] != nil }
@@ -97,7 +97,7 @@ package final class PendingRemovals: Sendable {
     }
 
     private func enter(_ item: Item, _ number: UInt64, _ state: inout State) {
-        // An existing item is already queued, or is requeued when its running attempt ends.
+        // If the item is already pending, do not queue it twice. It is either in the queue, or will return there after its current attempt.
         guard state.items.updateValue(number, forKey: item) == nil else { return }
         state.queued.append(item)
         state.bytes += item.cost
@@ -119,7 +119,7 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    /// Drops the journal replays after the clock has moved backwards, because their stamps would be ahead of all new writes.
+    /// Drops the pending journal replays after the clock has moved backwards. Their stamps would be higher than those of new writes.
     package func startOver() {
         recent.removeAll()
         change { state in

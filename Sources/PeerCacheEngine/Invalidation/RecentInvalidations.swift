@@ -1,7 +1,7 @@
 /// The keys that this process has invalidated most recently, with the stamps of their removals.
 ///
-/// A key's owner rejects stale values by itself, but a read can bypass the owner by sharing a local load or by asking a replica that missed
-/// the removal. Such reads check this table. The table has a fixed size, so a new key overwrites any earlier key at the same position.
+/// A key's owner rejects stale values, but some reads bypass the owner. They share a local load, or ask a replica that may have missed the
+/// removal. Such reads check this table. The table has a fixed size, so a new key overwrites any earlier key at the same position.
 package final class RecentInvalidations: Sendable {
     package struct Entry: Sendable {
         package var stamp = Stamp.zero
@@ -11,7 +11,7 @@ package final class RecentInvalidations: Sendable {
 
     private static let slotCount = 1024
 
-    /// The hash of the key at each position. Reads check it without the lock, so they take the lock only for recently invalidated keys.
+    /// The hash of the key at each position. A read checks the hash first, so it needs the lock only if its key was recently invalidated.
     private let hashes = AtomicWords(count: RecentInvalidations.slotCount)
     private let entries = Lock([Entry](repeating: Entry(), count: RecentInvalidations.slotCount))
 

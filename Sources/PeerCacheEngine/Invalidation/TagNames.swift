@@ -1,4 +1,4 @@
-/// Hashes the names of tags under a cache's secret, so all peers get the same hashes and outsiders cannot choose names that collide.
+/// Hashes tag names with the cache's secret. All peers get the same hashes, but an attacker cannot choose names that collide.
 package struct TagNames: Sendable {
     package let cache: String
     package let secret: HashSecret

@@ -1,10 +1,10 @@
 /// Forwards tag removals to peers that are joining, leaving or believed dead, because the caller of a removal does not contact them.
 ///
-/// The peer on a new connection first receives the recent records of the ``TagRemovalLog`` (a *catch-up*). After that, it receives every
-/// removal that it would otherwise miss. Messages on a connection keep their order, so a slot's new owner has all of the previous owner's
-/// removals before it takes over the slot. The handoff of slots therefore does not have to deal with tags.
+/// When a peer connects, it first receives the recent records of the ``TagRemovalLog`` (a *catch-up*). After that, it receives every
+/// removal that it would otherwise miss. Messages on a connection arrive in order, so a slot's new owner knows all of the previous owner's
+/// removals before it takes over. The handoff of slots therefore does not have to deal with tags.
 final class TagRemovalForwarder: Sendable {
-    /// The number of recent records per cache to send to a peer with the legacy tag format, which needs one request for each record.
+    /// The most records per cache in a catch-up for a peer that uses the legacy tag format. Such a peer needs one request per record.
     private static let legacyCatchUpMax = 1024
 
     private struct Link {
@@ -13,13 +13,13 @@ final class TagRemovalForwarder: Sendable {
         var needsCatchUp = false
     }
 
-    /// Tracks the removals missed by a member that was declared dead, until that member has caught up.
+    /// Tracks the removals that a member has missed after being declared dead. It is kept until the member has caught up.
     private struct Absence {
-        /// The clock value at which the member's catch-up starts. Older removals completed before the member was declared dead.
+        /// The member's catch-up starts at this clock value. Any older removal had completed before the member was declared dead.
         let since: UInt64
         /// For each cache, the clock value of the latest removal that the member has missed.
         var missedThrough: [CacheIndex: UInt64] = [:]
-        /// For each cache, the clock value up to which missed removals can no longer be sent, because the log has discarded them.
+        /// For each cache, the clock value up to which the log has discarded missed removals. Those removals can no longer be sent.
         var discardedThrough: [CacheIndex: UInt64] = [:]
     }
 
@@ -53,12 +53,12 @@ final class TagRemovalForwarder: Sendable {
     /// - Parameter recipients: The origin tags of the peers that the caller contacted.
     func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, except recipients: [UInt32]) {
         let recipients = Set(recipients), log = store.tagLog, latest = records.lazy.map(\.clock).max() ?? 0
-        // A removal that the caller sent to the absent member does not count as missed. Otherwise, a returning member could overflow its
-        // own log while catching up, and would then make the rest of the cluster drop their values.
+        // Do not count a removal as missed if the caller sent it to the absent member. If it counted, a returning peer whose log overflowed
+        // during its catch-up would make the other peers drop their values.
         state.withLock { state in
             for (id, var absence) in state.absences where !recipients.contains(id.originTag) {
                 absence.missedThrough[cache.index] = max(absence.missedThrough[cache.index] ?? 0, latest)
-                // All caches share the log, so this removal may have caused records of any cache to be discarded.
+                // All caches share the log, so this removal may have pushed out the records of any cache.
                 for (index, missed) in absence.missedThrough {
                     let discarded = log.discardedClock(in: index)
                     if discarded > absence.since { absence.discardedThrough[index] = min(discarded, missed) }
@@ -80,7 +80,7 @@ final class TagRemovalForwarder: Sendable {
         guard let view = cluster.routing.view else { return }
         let lagging = state.withLock { state in
             for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
-                // Go back by one request timeout, because a removal can be stamped that long before it completes.
+                // Go back by one request timeout, because a removal can still be in progress that long after it got its stamp.
                 let since = Self.clock(member.since, minusMilliseconds: UInt64(RequestTimeout.milliseconds(of: cluster.callTimeout)))
                 state.absences[member.record.id] = Absence(since: since)
             }
@@ -100,8 +100,8 @@ final class TagRemovalForwarder: Sendable {
     private func catchUp(_ connection: PeerConnection) {
         let absence = state.withLock { $0.absences[connection.peer] }, isLegacy = connection.record.hasLegacyTags
         if isLegacy, absence == nil { return }
-        // Start one tombstone lifetime before the other peer's start time. The other peer needs those removals to reject stale values that
-        // members may send to it.
+        // Include the removals from up to one tombstone lifetime before the other peer started. That peer needs them to reject stale values
+        // that members may send to it.
         let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
         let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
         for cache in caches.all {

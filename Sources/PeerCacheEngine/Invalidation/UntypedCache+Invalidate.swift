@@ -39,36 +39,36 @@ extension UntypedCache {
     }
 }
 
-/// A snapshot of the local `invalidate` calls that had completed when a read began. The read must not return a value that they removed.
+/// Records which local `invalidate` calls had completed when a read began. The read must not return a value that those calls removed.
 ///
-/// The snapshot is taken before the read, because a pending invalidation may be acknowledged while a stale response is still in flight.
+/// The fence is created before the read, because an invalidation can leave the pending queue while a stale response is still in flight.
 package struct InvalidationFence {
-    /// Values of the key with a lower stamp are stale.
+    /// A value for this key is stale if its stamp is lower than this stamp.
     fileprivate let keyStamp: Stamp
     fileprivate let hasPendingTags: Bool
 }
 
-/// Keeps the reads of this process from returning values that it has invalidated.
+/// Ensures that reads in this process never return a value that this process has invalidated.
 extension UntypedCache {
     package func invalidationFence(for key: HashedKey) -> InvalidationFence {
         let pending = pendingRemovals
         return InvalidationFence(keyStamp: pending.recent.entry(for: key.hash)?.stamp ?? .zero, hasPendingTags: pending.hasTags(in: index))
     }
 
-    /// Whether a value that a read has found was invalidated before the read began.
+    /// Returns whether `found` was invalidated before the read began.
     package func isInvalidated(_ found: FoundValue, of key: HashedKey, by fence: InvalidationFence) -> Bool {
         if found.stamp < fence.keyStamp { return true }
         guard fence.hasPendingTags, found.source != .loaded else { return false }
-        // If this peer owns the key, its stored value is current, because it has already applied the pending tag removals locally.
+        // If this peer owns the key, the stored value is current, because pending tag removals were already applied to the local store.
         if found.source == .own, votes == nil, cluster.routing.isOwned(key.hash) { return false }
-        // A legacy owner does not report the tags of a value that it has just loaded.
+        // An owner that uses the legacy tag format does not report the tags of a value that it has just loaded.
         if found.tags.isEmpty { return loader != nil && cluster.hasLegacyTagMembers }
-        // Also check the tag log, because the removal may have been acknowledged during the read and left the pending queue.
+        // Also check the tag log. If the removal was acknowledged during the read, it is no longer in the pending queue.
         return pendingRemovals.covers(found.tags, in: index)
             || store.tagLog.isRemoved(found.tags, in: index, clock: found.stamp.clock)
     }
 
-    /// Describes a local load for a read. The read may share a running load only if that load began after the relevant invalidations.
+    /// Returns the request for a local load. It can share a running load only if that load began after the key's latest invalidation.
     func localMiss(of key: HashedKey, _ loadKey: LoadKey, load: @escaping @Sendable (Stamp) async -> LoadResult) -> SingleFlight.Miss {
         let keyFence = pendingRemovals.recent.loadFence(for: key.hash)
         return missCheckingTags { [cluster] tagFence in
@@ -84,8 +84,8 @@ extension UntypedCache {
         return pending.covers(key, of: self) || pending.covers(tags, in: index) || pending.hasTags(in: index) && cluster.hasLegacyTagMembers
     }
 
-    /// Returns the indices of the keys that must be read individually. Checking a value against this process's invalidations requires its
-    /// stamp and tags, which batch responses omit.
+    /// Returns the indices of the keys that must be read individually, because this process may have invalidated them. Checking for that
+    /// requires a value's stamp and tags, and batch responses contain neither.
     func indicesNeedingFence(in keys: KeyList) -> [Int] {
         let pending = pendingRemovals, placement = cluster.routing.digest
         if pending.hasTags(in: index) { return Array(0..<keys.count) }

@@ -15,11 +15,11 @@ extension UntypedCache {
         if usesNear, cluster.hasLegacyTagMembers { near.markPossiblyStale(cache: index.value) }
     }
 
-    /// Describes a load that a reader can share even if tags were removed after the load began.
+    /// Returns a load request that can share a running load, even if tags were removed after that load began.
     ///
-    /// A value's tags are unknown until its load ends, so they are checked then. If one of the tags was removed before the reader joined,
-    /// the reader waits for a newer load instead. All readers in that situation share the newer load, and no reader has to switch twice.
-    /// - Parameter makeMiss: Describes the load. It receives a stamp, and only loads that began after that stamp may be shared.
+    /// A value's tags are only known when its load ends. If one of them turns out to have been removed before the reader joined the load,
+    /// the reader switches to a newer load. All such readers share the newer load, and no reader has to switch twice.
+    /// - Parameter makeMiss: Creates the request. It receives a stamp, and only loads that began after that stamp may be shared.
     func missCheckingTags(_ makeMiss: @escaping @Sendable (Stamp) -> SingleFlight.Miss) -> SingleFlight.Miss {
         var miss = makeMiss(.zero)
         let log = store.tagLog, latestRemoval = log.latestClock(in: index)
@@ -35,7 +35,7 @@ extension UntypedCache {
 
     /// Removes tags on all members of a cluster, and returns the stamp of the removal.
     /// - Parameters:
-    ///   - target: The cache's own cluster, or that of another region.
+    ///   - target: The cache's own cluster, or the cluster of another region.
     ///   - deadline: In monotonic nanoseconds.
     package func removeTags(_ tags: [HashedTag], in target: Cluster, until deadline: Int64) async throws -> Stamp {
         let isFromRegion = target !== cluster
@@ -54,8 +54,8 @@ extension UntypedCache {
             return true
         }
         let stamp = try await removal.run()
-        // If some peers use the legacy tag format, send the removal a second time. Such a peer clears its near cache in the first round,
-        // but could refill it with an untagged value from an owner that the first round has not reached yet.
+        // Send the removal again if some peers use the legacy tag format. Such a peer clears its near cache the first time. But it could
+        // then near-cache an untagged value from an owner that has not received the removal yet.
         if target.hasLegacyTagMembers { _ = try await removal.run(repeating: stamp) }
         return stamp
     }

@@ -1,9 +1,9 @@
 /// A type-erased wrapper around the application's loader. It takes an encoded key, and returns the value both encoded and decoded.
 package struct ErasedLoader: Sendable {
     package struct Result: Sendable {
-        /// The value, or `nil` if the key has none. `object` is the boxed value, or `nil` if it was loaded in another process.
+        /// The value, or `nil` if the key has none. `object` is the boxed, decoded value. It is `nil` if another process ran the load.
         package var value: (bytes: ByteBuffer, object: (any AnyObject & Sendable)?)?
-        /// Overrides the cache's `ttl`, or its `absentFor` if there is no value.
+        /// Overrides the cache's `ttl`. If there is no value, it overrides the cache's `absentFor` instead.
         package var ttl: Duration?
         package var isStored = true
         package var tags = ValueTags.empty
@@ -22,7 +22,7 @@ package struct ErasedLoader: Sendable {
     var returnsLoaded = false
     /// The maximum number of keys in one call to the application's loader.
     package var batchSize = 1
-    /// Set if the application's loader takes many keys.
+    /// The batcher, if the application's loader loads many keys in one call.
     package var batcher: (any KeyBatcher)?
     /// Runs the loader. Returns `nil` if too many loaders are already running.
     package let load: @Sendable (_ key: [UInt8], _ old: FoundValue?) async throws -> Result?
