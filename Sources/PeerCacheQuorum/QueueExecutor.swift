@@ -3,7 +3,7 @@ internal import PeerCacheTransport
 
 /// Runs long computations one at a time on a dispatch queue, so that they do not occupy the threads of the application's tasks.
 ///
-/// Callers bound the amount of work that they submit.
+/// The queue is unbounded, so callers must limit the amount of work that they submit.
 final class QueueExecutor: TaskExecutor {
     private let queue: DispatchQueue
 

@@ -38,7 +38,7 @@ final class QuorumCall: Sendable {
     private let voters: [PeerID]
     private let deadline: Int64
     private let state: Lock<State>
-    /// How long to wait for a voter before also asking all others, in nanoseconds. Large values are fetched separately.
+    /// How long to wait for a voter before querying the remaining voters too, in nanoseconds. Fetching a large value may take longer.
     private static let hedgeDelay: Int64 = 500_000_000
 
     /// - Parameter deadline: The deadline of the attempt, in monotonic nanoseconds.
@@ -149,7 +149,7 @@ final class QuorumCall: Sendable {
     // MARK: Requests
 
     /// Requests a voter's state for the key. After a timeout, the request is repeated, because this voter may be needed for the quorum.
-    /// - Parameter timeout: The timeout in nanoseconds. It doubles with each retry, because a busy voter responds ever more slowly.
+    /// - Parameter timeout: The timeout in nanoseconds. It doubles with each retry, because a busy voter's response times keep growing.
     private func query(_ voter: Int, timeout: Int64 = hedgeDelay) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
@@ -210,7 +210,7 @@ final class QuorumCall: Sendable {
     private func store(large message: Message, _ stamp: Stamp, at voter: Int) {
         let other = voters[voter]
         let started = cluster.tasks.start { [self] in
-            // A read repair gets a new timeout, because the value may have arrived after the read's deadline.
+            // A read repair gets a new timeout, because fetching the value may have used up the read's timeout.
             let callTimeout =
                 isRead ? cluster.defaultTimeout : RequestTimeout(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
             let isDecided: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
@@ -249,7 +249,7 @@ final class QuorumCall: Sendable {
 
     // MARK: Responses
 
-    /// Whether this peer's placement is still the one under which the call began. After a placement change, responses no longer count.
+    /// Whether the placement is unchanged since the call began. Responses no longer count after a placement change.
     private var isCurrent: Bool { cluster.routing.digest == placement }
 
     private func handleReadResponse(_ voter: Int, _ voterState: VoterState?) {

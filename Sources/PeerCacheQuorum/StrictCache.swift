@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 
-/// Implements reads and writes for a strict cache. The caller contacts a quorum of the key's voters directly, and only loads go to the
-/// owner (`Protocol.md, "Strict caches"`).
+/// Implements reads and writes for a strict cache (`Protocol.md, "Strict caches"`). The caller contacts a quorum of the key's voters
+/// directly. The key's owner is involved only when a value has to be loaded.
 struct StrictCache: Consistency, KeyHolder {
     let cache: UntypedCache
     let votes: VoteTable
@@ -103,14 +103,14 @@ struct StrictCache: Consistency, KeyHolder {
     /// Always returns `nil`, because only a quorum could prove that an expired value is the newest.
     func expired(_ key: HashedKey) async -> FoundValue? { nil }
 
-    /// Asks the key's owner to refresh a value that is due, so that all readers share one load.
+    /// Asks the key's owner to reload a value that is due for a refresh. Going through the owner lets all readers share one load.
     private func requestRefresh(_ key: HashedKey, _ stamp: Stamp) {
         guard let owner = cluster.routing.owner(key.hash) else { return }
         if owner == cluster.me { return cache.refresh(key, above: stamp) }
         cluster.post(cache.message(.refresh(above: stamp), key: key.bytes), to: owner)
     }
 
-    /// Returns the local entry only if it has the stamp `known`, which is the newest that the reader's quorum reported.
+    /// Returns the local entry only if its stamp is `known`. That is the newest stamp that the voters reported to the reader.
     func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback? {
         guard key.withView(cache.storedInfo)?.stamp == known, let fallback = cache.cachedFallback(key) else { return nil }
         if case .value(let found) = fallback, found.stamp != known { return nil }
@@ -146,8 +146,8 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Loads at the owner
 
-    /// Loads a key on its owner. The owner first sends the lease's stamp to a quorum of voters, so that any write during the load gets a
-    /// higher stamp and wins. The result is stored only if the placement has not changed in the meantime.
+    /// Loads a key on its owner. The owner first sends the lease's stamp to a quorum of voters. A write made during the load then gets a
+    /// higher stamp, and wins over the loaded value. The loaded value is stored only if the placement has not changed during the load.
     func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
         var stamp = lease.stamp
         do {
@@ -170,7 +170,7 @@ struct StrictCache: Consistency, KeyHolder {
         } catch { return .failed(error) }
     }
 
-    /// Returns the old value that a load will replace. After a miss, uses the expired local value, unless a voter has a newer stamp.
+    /// Returns the old value that a load will replace. After a miss, this is the expired local value, unless a voter has a newer stamp.
     private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> FoundValue? {
         switch outcome {
         case .hit(let found): found
@@ -193,7 +193,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Writes
 
-    /// Writes to a quorum. Retries reuse the first stamp. With a new stamp, a retry could overwrite a write made in the meantime.
+    /// Writes to a quorum. A retry reuses the first attempt's stamp, because a new stamp could overwrite a write made between the attempts.
     func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
         let deadline = quorumDeadline
         var firstStamp: Stamp?
@@ -225,7 +225,7 @@ struct StrictCache: Consistency, KeyHolder {
             "Fewer than \(quorumSizes.ackedBy) voters acknowledged the write in time. It may take effect now, later or never.")
     }
 
-    /// Always throws, because voters cannot detect a conflicting write between an update's quorum read and its quorum write.
+    /// Always throws. An update would be a quorum read and then a quorum write, and voters cannot detect another write between the two.
     func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
         throw cache.updateUnsupportedError
     }

@@ -9,8 +9,8 @@ package final class VoteTable: Votes {
 
     init(_ sizes: QuorumSizes) { self.quorumSizes = sizes }
 
-    /// Whether this peer votes on a slot under a placement. Check this both before and after serving a request, because a new voter may
-    /// tell this peer to stop voting in between. The new voter might never see the request's effect, so the vote must not count.
+    /// Whether this peer votes on a slot in the given placement. Check this both before and after serving a request. If a new voter has
+    /// sealed this peer in between, the vote must not count, because the new voter may never see the request's effect.
     package func contains(_ slot: Slot, placement: UInt64) -> Bool {
         digest.load(ordering: .sequentiallyConsistent) == placement && slots[slot] == 1
     }
@@ -27,7 +27,7 @@ package final class VoteTable: Votes {
 
     package func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder { StrictCache(cache: cache, votes: self) }
 
-    /// Loads a key for a reader that has found nothing at the voters, or sends a value that was too large for a transfer batch.
+    /// Serves the requests that need no quorum. These load a key after a quorum miss, or fetch a value too large for a transfer batch.
     package func serve(_ request: CacheRequest) {
         let cache = request.cache, reply = request.reply, routing = cache.cluster.routing
         /// Returns `true` if this peer owns the key and a loader exists here or at the caller. Otherwise rejects the request.

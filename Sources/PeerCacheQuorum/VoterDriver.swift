@@ -1,11 +1,11 @@
 package import PeerCacheEngine
 
-/// Drives the ``VoterMachine``s, which decide on which slots this peer may vote. Strict caches with the same quorum sizes share a machine.
-/// The driver feeds placements and responses into the machines, and carries out their effects.
+/// Drives the ``VoterMachine``s, which choose the slots that this peer may vote on. Strict caches with the same quorum sizes share a
+/// machine. The driver feeds placements and responses into the machines, and carries out their effects.
 ///
 /// A machine can compute for seconds if members change faster than the voters can follow, or if slots have lost their quorum. The machines
 /// therefore have their own lock and queue, so that they do not hold up primary-backup caches or the application's tasks. Only a placement
-/// change waits for a running step. To avoid deadlock, take this lock before the ``Replicator``'s lock.
+/// change has to wait for a busy machine. To avoid deadlock, take the machines' lock before the ``Replicator``'s lock.
 package final class VoterDriver: Plugin {
     /// The machine and vote table for one combination of quorum sizes.
     package struct Voter: Sendable {
@@ -36,12 +36,12 @@ package final class VoterDriver: Plugin {
     private let configuration: VoterConfiguration
     private let summary = Lock(Summary())
     private let executor = QueueExecutor(label: "peercache.voters")
-    /// Transfers have their own queue, because each of their many round trips would otherwise wait behind all queued seals.
+    /// Transfers have their own queue. A transfer takes many round trips, and on a shared queue each one would wait behind the seals.
     private let transferExecutor = QueueExecutor(label: "peercache.voters.transfers")
     private let queuedSeals = Atomic(0)
     private let isTickScheduled = Atomic(false)
 
-    /// The effects of a new placement. They are held back until the placement has been published.
+    /// The effects that the machines produced for a new placement. They are held back until the placement has been published.
     private let placementEffects = Lock<[(QuorumSizes, [VoterMachine.Effect])]>([])
     private let voterAdded = ChangeSignal()
     package let cluster: Cluster
@@ -49,7 +49,7 @@ package final class VoterDriver: Plugin {
     package let replicator: Replicator
     private let requestPlacement: @Sendable () -> Void
 
-    /// - Parameter requestPlacement: Requests that the current placement be passed to the machines again. It is called in its own task.
+    /// - Parameter requestPlacement: Asks the engine to deliver the current placement again. It is called in a separate task.
     package init(
         cluster: Cluster, caches: CacheRegistry, replicator: Replicator, configuration: VoterConfiguration,
         requestPlacement: @escaping @Sendable () -> Void
@@ -82,7 +82,7 @@ package final class VoterDriver: Plugin {
     /// The number of slots on which this peer should vote but does not yet.
     package var nonVotingSlotCount: Int { summary.withLock { $0.nonVotingSlotCount } }
 
-    /// The number of slots that have moved away, but that this peer keeps until all their new voters are voting.
+    /// The number of slots that have moved to other peers but are still stored here. They are kept until all their new voters are voting.
     package var pendingHandoffCount: Int { summary.withLock { $0.pendingHandoffCount } }
 
     /// Whether the machines need a tick every few milliseconds.
@@ -121,7 +121,7 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    /// Schedules a tick of the machines, unless one is still waiting for the queue.
+    /// Schedules a tick of the machines, unless a tick is already queued.
     package func tick() {
         let allSizes = summary.withLock { $0.votes.map(\.quorumSizes) }
         guard !allSizes.isEmpty, !isTickScheduled.exchange(true, ordering: .relaxed) else { return }
@@ -133,7 +133,7 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    /// Answers a seal request, with which a slot's new voter asks this peer to stop voting under earlier placements. Runs on the queue.
+    /// Answers a seal on the machines' queue. A slot's new voter sends a seal to stop this peer from voting under earlier placements.
     /// - Parameters:
     ///   - deadline: The monotonic time in nanoseconds at which the sender gives up and retries. Expired requests are skipped, because
     ///     otherwise a backlog would never shrink.
@@ -159,8 +159,8 @@ package final class VoterDriver: Plugin {
             }
             return (state.voters[position].machine.answer(seal), false)
         }
-        // No local cache has these quorum sizes, but this peer must still vote, using its eviction watermarks. A machine was added above
-        // and now needs the placement. The sender will retry the seal.
+        // No local cache has these quorum sizes, but this peer must still vote, using its eviction watermarks. The machine that was just
+        // added for this purpose does not know the placement yet. Request the placement, and let the sender retry the seal.
         if isNew { cluster.tasks.start { self.requestPlacement() } }
         return response
     }
@@ -206,7 +206,7 @@ package final class VoterDriver: Plugin {
             case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.quorumSizes == sizes }.map(\.index))
             case .discard(let slot): replicator.discard(slot, replicas) { $0.quorumSizes == sizes }
             case .reset(let slot):
-                // Raise the slot's eviction watermarks above all earlier writes, so that reads of those writes miss.
+                // Raise the slot's eviction watermarks above all earlier writes, so that no read returns an earlier value.
                 let stamp = cluster.makeStamp(above: .zero)
                 let droppedCaches = Set(caches.all.filter { $0.quorumSizes == sizes }.map(\.index))  // Used only for lookups.
                 for bucket in BucketIndex.all(of: slot) {

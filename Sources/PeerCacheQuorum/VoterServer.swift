@@ -1,6 +1,6 @@
 // PeerCacheQuorum implements strict caches, which use quorums instead of a primary (`Protocol.md, "Strict caches"`).
 // ``StrictCache`` performs the caller's reads and writes, and ``VoterServer`` serves them at each voter.
-// ``VoterDriver`` decides on which slots this peer may vote as the membership changes.
+// ``VoterDriver`` updates the set of slots that this peer may vote on when the membership changes.
 
 package import PeerCacheEngine
 

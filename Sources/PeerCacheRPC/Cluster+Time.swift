@@ -21,14 +21,14 @@ extension Cluster {
     /// Returns the time that has elapsed since `stamp` was created, or zero if the stamp is in the future.
     package func ageMilliseconds(of stamp: Stamp) -> UInt64 { max(milliseconds, stamp.milliseconds) - stamp.milliseconds }
 
-    /// Returns the remainder of a TTL that started at `stamp`, in milliseconds. It is rounded down so that no copy outlives the TTL.
+    /// Returns the milliseconds left of a TTL that started at `stamp`. The result is rounded down, so that no copy outlives the TTL.
     package func millisecondsLeft(of ttl: Duration?, since stamp: Stamp) -> UInt64? {
         guard let ttl else { return nil }
         let total = UInt64(max(0, ttl.nanosecondsSaturating) / 1_000_000), age = ageMilliseconds(of: stamp)
         return total > age ? total - age : 0
     }
 
-    /// Returns the exact milliseconds until `expiry`. If this were rounded up to ticks, a near-cache entry could outlive the stored entry.
+    /// Returns the exact number of milliseconds until `expiry`. Rounding up to ticks could let a near-cache entry outlive the stored entry.
     package func millisecondsLeft(_ expiry: Tick?) -> UInt64? {
         guard let expiry else { return nil }
         let now = milliseconds

@@ -5,11 +5,11 @@ package final class Cluster: Sendable {
     package let name: String
     package let isObserver: Bool
     package let requestTimeout: Duration
-    /// The maximum size of a value in bytes, and a description of the setting behind that limit, for use in error messages.
+    /// The maximum size of a value in bytes. The description names the setting that imposes this limit, and appears in error messages.
     package let valueBytesMax: Int, valueLimitDescription: String
     package let clock: ClusterClock
     package let logger: Logger
-    /// Notified when the lifecycle phase, member list, placement, connections or the state of a slot change.
+    /// Signals a change to the lifecycle phase, the member list, the placement, a connection or a slot's state.
     package let changes = ChangeSignal()
     package let lifecycle: PeerLifecycle
     package let directory: ConnectionDirectory
@@ -40,7 +40,7 @@ package final class Cluster: Sendable {
     /// This peer's ID. It changes if another process turns out to have the same ID.
     package var me: PeerID { routing.me }
 
-    /// The response that this peer sends if it is asked for a key that it does not serve under its current placement.
+    /// The response to a request for a key that this peer does not currently serve.
     package var notOwner: Response { .notOwner(placement: routing.digest) }
 
     /// Whether any member still runs commit a5176cb, which uses an older format for tags.
@@ -98,7 +98,7 @@ package final class Cluster: Sendable {
         }
     }
 
-    /// Sends a request and returns whether it was acknowledged. If the peer rejects it as misrouted, the member lists are synchronized.
+    /// Sends a request and returns whether it was acknowledged. A `notOwner` response also triggers an exchange of member lists.
     package func isAcknowledged(_ message: Message, by other: PeerID, within timeout: RequestTimeout) async -> Bool {
         let status = await call(other, message, timeout: timeout).status
         if status == .notOwner { synchronize(with: other) }
@@ -115,7 +115,7 @@ package final class Cluster: Sendable {
     }
 
     /// How long a replica keeps serving reads after it loses its connection to the owner. A failed owner is usually declared dead within
-    /// this time. An owner that is still a member afterwards is probably alive, and accepting writes that the replica does not receive.
+    /// this time. If the owner is still a member afterwards, it is probably alive. It may then be accepting writes that the replica misses.
     private static let disconnectedReadWindow = Duration.seconds(5)
 
     /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.

@@ -7,10 +7,10 @@
 
 package import PeerCacheCore
 
-/// Keeps this peer's copies of the primary-backup caches in step with the placement (`Protocol.md, "Replication"`).
+/// Updates this peer's copies of the primary-backup caches when the placement changes (`Protocol.md, "Replication"`).
 ///
-/// As an owner, the machine takes slots over (`ReplicaMachine+Takeover.swift`). As a replica, it follows the owner
-/// (`ReplicaMachine+Replica.swift`). Both use the same transfers (`ReplicaMachine+Transfer.swift`).
+/// When this peer becomes a slot's owner, it takes the slot over (`ReplicaMachine+Takeover.swift`). When it becomes a replica, it follows
+/// the owner (`ReplicaMachine+Replica.swift`). Both roles fetch data in the same way (`ReplicaMachine+Transfer.swift`).
 ///
 /// This is a pure state machine with one instance per peer. Its driver supplies the time and carries out the effects.
 package struct ReplicaMachine: Sendable {
@@ -20,7 +20,7 @@ package struct ReplicaMachine: Sendable {
     var present: [PeerID] = []
     /// The distinct `copies` options of the primary-backup caches, in ascending order.
     var copies: [Int] = []
-    /// The largest number of voters of a strict cache. Anti-entropy covers strict caches too.
+    /// The largest number of voters that any strict cache has. The machine needs it because anti-entropy also repairs strict caches.
     var voters = 0
     /// The time at which the placement became empty, if it is empty.
     var ownerlessSince: Instant?
@@ -31,14 +31,14 @@ package struct ReplicaMachine: Sendable {
     /// The ``SlotCopy/origin`` of this peer's group, or zero before its first takeover.
     var origin: UInt64 = 0
     var takeover: Takeover?
-    /// Members that have appeared and have not reported yet. They may bring writes from another group.
+    /// New members that have not reported their copies yet. They may have writes that were made in a separate group of peers.
     var newMembers: [PeerID] = []
-    /// Members that owned slots which this peer is still taking over.
+    /// The previous owners of the slots that this peer is still taking over.
     var previousOwners: [PeerID] = []
 
     // Replicas.
     var polls = SortedMap<PeerID, OwnerPoll>()
-    /// The replicas that must be notified that they missed writes to these slots.
+    /// For each replica, the slots in which it has missed writes. This peer still has to tell the replica about them.
     var missed = SortedMap<PeerID, SlotSet>()
     var nextMissedNotice: Instant?
 
@@ -51,7 +51,7 @@ package struct ReplicaMachine: Sendable {
     var budgetRefilledAt: Instant?
 
     // Anti-entropy.
-    /// Replicas, and the slots to compare with them.
+    /// For each replica, the slots that this peer still has to compare with it.
     var pendingComparisons = SortedMap<PeerID, SlotSet>()
     var differingBuckets: [DifferingBucket] = []
     /// The next slot of the periodic comparison.
@@ -101,13 +101,13 @@ package struct ReplicaMachine: Sendable {
         advanceRepair(&effects)
     }
 
-    /// Answers another member's report request. The driver calls this only if both peers have the same placement. An answer therefore
-    /// proves that this peer has stopped serving every slot that it no longer owns.
+    /// Answers another member's report request. The driver calls this only if both peers have the same placement. The requester can
+    /// therefore be sure that this peer has applied that placement, and has stopped serving the slots that it lost.
     package mutating func answer(
         to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
     ) -> ReportResponse {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
-        // Do not tell a new member that we are serving until it has reported its copies. It would discard them before we had seen them.
+        // Claim to be serving only after a new member has reported its copies. Otherwise it would discard them before we saw them.
         let hasReported = !newMembers.contains(requester)
         let report = SlotReport(origin: leaseStatus == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
@@ -118,7 +118,7 @@ package struct ReplicaMachine: Sendable {
             copy.isCatchingUp = states[slot].needsTransfer && states[slot].rank != 0 && states[slot].rank < maxCopies
             return copy
         }
-        // An owner asks about its slots when it is taking them over. Wait until it serves them again.
+        // If a slot's owner asks for a report, it is taking the slot over. Wait until that takeover has finished.
         let requesterIndex = placement.index(of: requester)
         awaitOwner(of: slots.slots.filter { states[$0].copy != nil && placement.rank(of: requesterIndex, in: $0) == 0 }, &effects)
         return legacyAnswer(with: report, of: slots, to: requester)
@@ -145,7 +145,7 @@ package struct ReplicaMachine: Sendable {
         effects.append(.publish(slot, availability))
     }
 
-    /// Whether a slot can be compared with another member's copy. Repairing from a copy that is not in sync would spread stale entries.
+    /// Whether this peer's copy may be compared with another member's. A repair from an out-of-sync copy would spread stale entries.
     /// - Parameter isVoting: Whether this peer votes on the slot for a strict cache.
     package func isComparable(_ slot: Slot, isVoting: Bool) -> Bool {
         let phase = states[slot].phase
@@ -157,7 +157,7 @@ package struct ReplicaMachine: Sendable {
     /// The number of slots that this peer has to take over or to copy.
     package var unsettledCount: Int {
         let maxCopies = maxCopies
-        // Indexing avoids a copy of each state, which would take most of the time.
+        // Iterate over the indices, because copying each state would be slower than the test itself.
         return states.indices.count { states[$0].phase == .takingOver || (states[$0].needsTransfer && states[$0].rank < maxCopies) }
     }
 
@@ -170,7 +170,7 @@ package struct ReplicaMachine: Sendable {
         states[index].phase == .awaitingOwner && (states[index].rank >= maxCopies || states[index].rank > states[index].copy?.rank ?? .max)
     }
 
-    /// The number of slots in which a replica missed a write and has not been notified yet.
+    /// The number of slots in which a replica has missed a write and does not know it yet. A slot counts once for each such replica.
     package var dirtyCount: Int { unacknowledgedMisses.values.reduce(0) { $0 + $1.count } }
 
     /// Whether the machine needs a tick every few milliseconds.

@@ -3,22 +3,22 @@ package import PeerCacheStore
 
 /// The intervals and limits of a ``ReplicaMachine``.
 package struct ReplicaConfiguration: Hashable, Sendable {
-    /// The delay before a member that has a different placement is asked again.
+    /// The delay before a request is retried if the receiver had a different placement.
     package var placementMismatchRetry: Duration = .milliseconds(10)
     /// The delay before a failed transfer is retried, and the interval between notices of missed writes.
     package var retryAfter: Duration = .milliseconds(250)
-    /// The interval at which a replica polls an owner to find out whether it serves its slots yet.
+    /// The interval at which a replica polls an owner to find out whether the owner has finished its takeover.
     package var ownerPollInterval: Duration = .milliseconds(100)
     /// How long copies stay usable while no member owns any slot.
     package var ownerlessLimit: Duration = .seconds(10)
     /// The combined rate of all background transfers to this peer.
     package var transferBytesPerSecond = 64 << 20
-    /// Every slot is compared with its replicas once in this time.
+    /// The time that anti-entropy takes to compare every slot with its replicas.
     package var repairCycle: Duration = .seconds(240)
     package var repairEvery: Duration = .seconds(1)
     /// A bucket that differs is compared again after this time, because the difference may be a write in flight.
     package var recheckDelay: Duration = .seconds(2)
-    /// The limits on buckets that wait for a repair, and on concurrent repairs.
+    /// The maximum number of buckets that can wait for a repair.
     package var differingBucketsMax = 4_096
     package var repairsMax = 4
 
@@ -29,14 +29,14 @@ extension ReplicaMachine {
     package typealias CallID = UInt64
 
     package enum Input: Sendable {
-        /// The placement or the set of caches has changed. `present` lists the other live members in ID order, `copies` has the `copies`
-        /// options of the primary-backup caches, and `voters` is the largest number of voters of a strict cache.
+        /// The placement or the set of caches has changed. `present` lists the other live members in ID order. `copies` lists the replica
+        /// counts of the primary-backup caches. `voters` is the largest number of voters that any strict cache has.
         case placement(Placement, present: [PeerID], copies: [Int], voters: Int = 0)
         /// The status of this peer's ``OwnershipLease`` has changed.
         case leaseStatus(OwnershipLease.Status)
-        /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
+        /// The response to an ``Effect/call(_:_:to:)``. The driver delivers exactly one response for each call.
         case answered(CallID, Response)
-        /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
+        /// This peer has resumed after a long pause in a two-peer cluster. The other peer may have continued alone during the pause.
         case resumed
         /// This peer is back after another member declared it dead. Owners may have stopped replicating to it in the meantime.
         case returned
@@ -52,7 +52,7 @@ extension ReplicaMachine {
         case report(SlotSet, placement: UInt64)
         /// Notifies a replica that it missed writes to these slots. It acknowledges with a report.
         case missed(SlotSet, placement: UInt64)
-        /// Fetches a batch, without the entries older than `since`, and applies it according to ``ReplicaMachine/batchModes(of:)``.
+        /// Fetches a transfer batch, which may omit entries older than `since`. ``ReplicaMachine/batchModes(of:)`` says how to apply it.
         case pull(PullRequest, since: UInt64, placement: UInt64)
         /// Asks which of these buckets differ.
         case compare([BucketIndex])
@@ -64,7 +64,7 @@ extension ReplicaMachine {
         case reported(ReportResponse)
         /// The member has a different placement.
         case placementMismatch
-        /// A batch has been applied. It finished the first `slots` slots of the request, and the next slot continues at bucket `next`.
+        /// A batch has been applied. The first `slots` requested slots are now complete. The following slot resumes at bucket `next`.
         case pulled(slots: Int, next: Int, bytes: Int)
         /// The member no longer has a copy of the first requested slot.
         case noCopy
@@ -82,7 +82,7 @@ extension ReplicaMachine {
         case synchronize(PeerID)
     }
 
-    /// A change to a slot's entries of primary-backup caches.
+    /// A change to one slot of the store. It affects only the entries of primary-backup caches.
     package enum StoreChange: Hashable, Sendable {
         /// Start accepting entries.
         case adopt

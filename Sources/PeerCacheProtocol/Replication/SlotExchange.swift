@@ -1,10 +1,10 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Reads and changes the store for the messages that peers exchange about slots: reports, transfer batches, comparisons and repairs.
+/// Performs the store operations behind slot reports, transfer batches, comparisons and repairs.
 ///
 /// The ``ReplicaMachine`` decides what to request, and the driver sends the bytes. This type does everything in between, so that the
-/// library and the simulator run the same code. It is a snapshot of one peer, and is created for each message.
+/// library and the simulator run the same code. The driver creates an instance for each message, from the peer's current state.
 package struct SlotExchange {
     package struct Cache {
         package let index: CacheIndex
@@ -44,7 +44,7 @@ package struct SlotExchange {
 
     // MARK: Reports
 
-    /// The stamp of each cache's latest `removeAll`. Reports and seals carry these, because the requester may have missed one.
+    /// The stamp of each cache's latest `removeAll`. Report and seal responses include them, in case the requester missed a `removeAll`.
     package var clearedCaches: [(cache: [UInt8], stamp: Stamp)] {
         caches.map { (cache: $0.name, stamp: store.clearWatermark($0.index)) }.filter { $0.stamp > .zero }
     }
@@ -110,8 +110,8 @@ package struct SlotExchange {
         }
     }
 
-    /// Takes the newer entries from another peer's batch of one bucket. Returns `nil` if the batch is malformed.
-    /// - Parameter send: A closure that is called, under the store's lock, with each entry that the other peer should have but lacks.
+    /// Merges the newer entries from another peer's batch into one bucket. Returns `nil` if the batch is malformed.
+    /// - Parameter send: Called with each entry that the other peer is missing. The store is locked during the call.
     package func repair(
         _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, of other: PeerID,
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void

@@ -1,12 +1,12 @@
 package import PeerCacheCore
 
-/// A peer's response to a report request, which describes its group and its copies of the requested slots.
+/// The response to a report request. It describes the responding peer's group, and that peer's copies of the requested slots.
 package struct SlotReport: Hashable, Sendable {
     /// The ``SlotCopy/origin`` of the peer's group, or zero if the peer is not authoritative.
     package var origin: UInt64
     /// The distinct `SlotCopy` values. There are only a few, because slots move in large sets.
     private var copies: [SlotCopy] = []
-    /// For each slot, its index in `copies` plus one, or zero if the peer has no copy of it. The array is empty if there are no copies.
+    /// Maps each slot to an element of `copies`, counting from 1. Zero means that there is no copy. The array is empty if `copies` is.
     private var positions: [UInt16] = []
 
     package init(origin: UInt64, slots: SlotSet, copy: (Slot) -> SlotCopy?) {
@@ -28,7 +28,7 @@ package struct SlotReport: Hashable, Sendable {
         positions.isEmpty || positions[slot.index] == 0 ? nil : copies[Int(positions[slot.index]) - 1]
     }
 
-    /// The latest clock reading in the report. The driver rejects a report from the future.
+    /// The latest clock reading in the report. The driver rejects the report if this reading is too far in the future.
     package var latestClock: UInt64 { copies.reduce(origin) { max($0, $1.origin, $1.term) } }
 }
 

@@ -2,23 +2,23 @@ internal import PeerCacheCore
 
 /// Describes one peer's copy of a slot, so that a new owner can choose the best copy.
 package struct SlotCopy: Hashable, Sendable {
-    /// Identifies the group of peers that wrote this copy, by the clock reading at which the group was founded. When two groups merge, the
-    /// older group's copies take precedence. Zero means unknown, in which case the receiver of a report assumes its own origin.
+    /// The clock reading at which the group of peers that wrote this copy was founded. When two groups merge, the older group's copies take
+    /// precedence. Zero means unknown. A peer that finds zero in a report uses its own origin instead.
     package var origin: UInt64 = 0
-    /// Identifies the owner that wrote this copy, by the clock reading at which that owner took the slot over. That owner's stamps are at
-    /// or above the term, and the stamps of earlier owners are below it.
+    /// The clock reading at which the owner that wrote this copy took the slot over. The term separates the writes of successive owners:
+    /// that owner's stamps are at or above the term, and the stamps of earlier owners are below it.
     package var term: UInt64 = 0
     /// The previous owner's term if the handoff was clean, or zero. After a clean handoff, replicas from that term are still in sync.
     package var previousTerm: UInt64 = 0
     /// This peer's position in the slot's preference list when it received the copy. The copy includes only caches with `copies > rank`.
     package var rank: UInt8 = 0
-    /// The copy has everything that the slot contained when ``term`` began, and has received the replicated writes after that.
+    /// The copy has the slot's full contents from the start of ``term``, and has been receiving replicated writes ever since.
     package var isComplete = false
     /// The copy is known to have missed writes.
     package var isStale = false
     /// This peer was the owner during ``term``, and the slot has changed owners at most one time after that.
     package var isLastOwner = false
-    /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
+    /// This peer was paused for a long time in a two-peer cluster. The other peer may have continued alone during the pause.
     package var isDormant = false
 
     // The remaining properties are only set in a ``SlotReport``.
@@ -56,7 +56,7 @@ struct SlotState: Sendable {
         case takingOver
         /// This peer is the owner and serves the slot.
         case owner
-        /// This peer waits for the owner to serve the slot. Until then it keeps its copy, because the owner may need it.
+        /// This peer is waiting for the owner to start serving the slot. It keeps its copy until then, because the owner may need the data.
         case awaitingOwner
         /// This peer replaces its copy with the owner's.
         case copying
@@ -70,17 +70,17 @@ struct SlotState: Sendable {
     var copy: SlotCopy?
     /// In the phase `awaitingOwner`, the rank of the member that is being polled.
     var awaitedRank = 0
-    /// In the phase `awaitingOwner`, whether the new replicas have been polled or are being polled.
+    /// In the phase `awaitingOwner`, whether this peer has started to poll the new replicas.
     var hasAwaitedReplicas = false
     /// The copy must be transferred again before it can be read, even if its term matches the owner's.
     var needsTransfer = false
-    /// The transfers that are left, and the copy that results from them.
+    /// The remaining transfers, and a description of the copy that they will produce.
     var plan: TransferPlan?
     /// The bucket at which the current transfer continues.
     var nextBucket = 0
     /// The outstanding call about this slot. Answers to any other call are ignored.
     var call: ReplicaMachine.CallID?
-    /// The availability that the driver was last given. It is initially `owner`, so that a peer without a network serves every slot.
+    /// The availability that was last published to the driver. It starts as `owner`, so that a peer without a network serves every slot.
     var published = SlotAvailability.owner
 
     func availability(maxCopies: Int) -> SlotAvailability {

@@ -1,10 +1,10 @@
 package import PeerCacheCore
 
-/// A set of slots with the clock reading at which a peer took them over or discarded them.
+/// A set of slots and a clock reading. The reading says when a peer took the slots over, or when it discarded them.
 package struct SlotsSince: Hashable, Sendable {
-    /// The maximum number of distinct readings, in memory and on the wire. Beyond this limit, the earliest readings are rounded up. At
-    /// worst, rounding makes the wrong peer look like the most recent owner. Rounding can also delay voting, because a peer may seem to
-    /// have discarded data that it still has.
+    /// The maximum number of distinct readings in a list, both in memory and on the wire. If there are more, the earliest reading is
+    /// rounded up to the next one. A rounded takeover time can make the wrong peer look like the most recent owner. A rounded discard time
+    /// can delay voting, because a peer may seem to have discarded data that it still has.
     package static let countMax = 32
 
     package var since: UInt64

@@ -8,8 +8,8 @@ package enum BatchMode: Hashable, Sendable {
     case replaceDiverged(since: UInt64)
     /// The batch adds the writes made at or after the time `since`. The local copy may have missed them when the owner crashed.
     case merge(since: UInt64)
-    /// The batch comes from a copy that has diverged. A separate group of peers began writing to that copy at the time `since`. Removals
-    /// from before that time are applied too, because the group may have acknowledged them before it noticed the partition.
+    /// The batch comes from a copy that has diverged. A separate group of peers began writing to that copy at the time `since`. Earlier
+    /// removals in the batch are applied too, because that group may have acknowledged them before it noticed the partition.
     case mergeDiverged(since: UInt64)
     /// The batch comes from another group's stale copy. Its values may be outdated, so only its removals are applied.
     case mergeRemovals
@@ -43,7 +43,7 @@ package struct TransferPlan: Hashable, Sendable {
 
     /// The steps in the order in which they run. Only the first one can be a replacement.
     package var steps: [Step] = []
-    /// The local copy is stale and there is no better one, so its entries must be discarded.
+    /// Whether the local entries must be discarded, because the local copy is stale and no member has a better copy.
     package var discardsOwnCopy = false
     /// The description of the local copy after the last step.
     package var result: SlotCopy
@@ -53,9 +53,9 @@ extension TransferPlan {
     /// Plans a takeover from the copies that all members have reported (`Protocol.md, "Takeover"`).
     /// - Parameters:
     ///   - others: The other members' copies, in ID order.
-    ///   - origin: The time at which this peer's group was founded.
-    ///   - clock: The hybrid clock's reading, which is past every stamp that the reporting members have seen.
-    ///   - startTimes: The clock readings at which the members started. A group that was founded at one of these times began empty.
+    ///   - origin: The clock reading at which this peer's group was founded.
+    ///   - clock: The current clock reading. It is higher than every stamp that the reporting members have seen.
+    ///   - startTimes: The clock readings at which the members started. A group that was founded at a member's start began with no data.
     package init(
         takingOver own: SlotCopy, as me: PeerID, others: [(peer: PeerID, copy: SlotCopy)], origin: UInt64, clock: UInt64,
         startTimes: [UInt64] = []
@@ -63,7 +63,7 @@ extension TransferPlan {
         var all = others
         all.append((me, own))
         for index in all.indices where all[index].copy.origin == 0 { all[index].copy.origin = origin }
-        // If other peers continued on their own while a peer was paused, the paused peer's copy is stale, even though its group is older.
+        // A paused peer's copy is stale if other peers founded a new group during the pause. In this case the older group does not win.
         let successors = all.map(\.copy).filter { $0.isComplete && !$0.isDormant && !$0.isStale && !startTimes.contains($0.origin) }
         for index in all.indices where all[index].copy.isDormant && successors.contains(where: { $0.origin > all[index].copy.origin }) {
             all[index].copy.isStale = true
@@ -97,11 +97,11 @@ extension TransferPlan {
         let rest = all.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
         let stepsForBase = steps.count
         for (peer, copy) in rest where !isOrderly && divergence(of: copy) == nil && (base != nil || !copy.isStale) {
-            // If the local copy is empty, replace it instead of merging. A merge could reject entries below watermarks from the same batch.
+            // Replace an empty local copy instead of merging into it. In a merge, the batch's watermarks could reject its own entries.
             let isFirstCopy = base == nil && steps.isEmpty && (own.isEmpty || own.isStale)
             steps.append(Step(peer, isFirstCopy ? .replace(keepingSince: 0) : .merge(since: baseTerm)))
         }
-        // Merge the copies of former owners first. They have the newest values, and merging a diverged copy never overwrites a value.
+        // Merge the copies of former owners first, because they have the newest values. Later merges do not overwrite those values.
         for isLastOwner in [true, false] {
             for (peer, copy) in rest where !copy.isStale && copy.isLastOwner == isLastOwner {
                 if let since = divergence(of: copy) { steps.append(Step(peer, .mergeDiverged(since: since))) }
@@ -109,7 +109,7 @@ extension TransferPlan {
         }
         for (peer, copy) in rest where copy.isStale && copy.origin > established { steps.append(Step(peer, .mergeRemovals)) }
 
-        // The replicas stay in sync if this peer continues with exactly the last owner's content.
+        // The replicas stay in sync only if this peer ends up with exactly the data that the last owner had.
         guard let base, isOrderly, steps.count == stepsForBase, established == origin else { return }
         if base.peer == me {
             (result.term, result.previousTerm) = (own.term, own.previousTerm)
@@ -118,13 +118,13 @@ extension TransferPlan {
         }
     }
 
-    /// Chooses the best of the complete copies. Among those with the latest term, it prefers the copy that includes the most caches. This
-    /// peer's copy is listed last, and wins a tie.
+    /// Chooses the best complete copy from the latest term. The best copy is the one that includes the most caches. This peer's copy comes
+    /// last in `all`, and wins a tie.
     private static func best(of all: [(peer: PeerID, copy: SlotCopy)]) -> (peer: PeerID, copy: SlotCopy)? {
         let usable = all.filter { $0.copy.isComplete && !$0.copy.isStale }
         guard let latest = usable.max(by: { $0.copy.term < $1.copy.term })?.copy else { return nil }
         func quality(_ copy: SlotCopy) -> (Int, UInt64, Int) { (-Int(copy.rank), copy.term, copy.isLastOwner ? 1 : 0) }
-        // After an orderly handoff, a replica that still reports the previous term is in sync too.
+        // After a clean handoff, a replica that still reports the previous term is in sync too.
         return usable.reversed()
             .filter { $0.copy.term == latest.term || ($0.copy.term == latest.previousTerm && latest.previousTerm != 0) }
             .max { quality($0.copy) < quality($1.copy) }

@@ -28,15 +28,15 @@ package enum PlacementError: Error, Hashable, Sendable {
 
 /// Assigns each slot an ordered list of peers, starting with its owner. A placement is immutable, and depends only on the member set.
 ///
-/// A peer's position in a slot's list is its *rank*. Computing more ranks never changes the lower ones, so peers agree with each other even
-/// if they keep different numbers of replicas. `PlacementBuilder` describes the rules.
+/// A peer's position in a slot's list is its *rank*. Computing a longer list never changes the start of the list. Peers therefore agree on
+/// the order even if they use different numbers of replicas. `PlacementBuilder` describes the rules.
 package struct Placement: Sendable {
-    /// A digest of the member table, supplied by the caller. It covers departed members too, so if a member joins and leaves again, the
-    /// digest does not return to its earlier value.
+    /// A digest of the member table, supplied by the caller. The table includes departed members. The digest therefore does not return to
+    /// its earlier value when a member joins and then leaves.
     package var digest: UInt64
     /// All members, including those with weight zero, sorted by ID. A member index is a position in this array.
     package let members: [PlacementMember]
-    /// The number of peers per slot, in `0...7`. It is less than requested if too few members have a weight.
+    /// The number of peers per slot, in `0...7`. It is less than the requested number if too few members have a nonzero weight.
     package let ranks: Int
     /// The member index for each slot and rank, at position `slot * ranks + rank`. Every position is filled.
     private let table: ContiguousArray<UInt16>
@@ -62,7 +62,7 @@ package struct Placement: Sendable {
         return Placement(digest: digest, members: sorted, ranks: builder.ranks, table: builder.table)
     }
 
-    /// Returns a placement in which one member owns every slot. The member must have a weight.
+    /// Returns a placement in which one member owns every slot. The member must have a nonzero weight.
     package static func single(_ member: PlacementMember, digest: UInt64) -> Placement {
         Placement(digest: digest, members: [member], ranks: 1, table: ContiguousArray(repeating: 0, count: Slot.count))
     }
@@ -76,7 +76,7 @@ package struct Placement: Sendable {
 // MARK: Lookups
 
 extension Placement {
-    /// Whether no member has a weight, so that no slot has an owner.
+    /// Whether no slot has an owner. This is the case when no member has a nonzero weight.
     package var isEmpty: Bool { ranks == 0 }
 
     /// Returns the member index of a key's owner, or `nil` if the placement is empty.

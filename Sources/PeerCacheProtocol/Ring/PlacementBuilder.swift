@@ -1,31 +1,32 @@
 internal import PeerCacheCore
 
-/// Computes the table of a `Placement`. For each rank and then each slot, it picks the nearest eligible peer that has room.
+/// Computes the table of a `Placement`, one rank at a time. For each slot, it picks the nearest eligible peer that has room.
 ///
-/// A peer is eligible if it is not in the slot's list yet, and is in a new zone as long as unused zones remain. It has room for
-/// `ceil(1.05 * fairShare)` slots at each rank (Mirrokni et al., "Consistent Hashing with Bounded Loads", 2016). If zones or weights are
-/// too unequal for that, the load bound is relaxed first and the zone rule second, so that every position is always filled.
+/// A peer is *eligible* if it is not in the slot's list yet. Until the list covers every zone, the peer must also be in a new zone. The
+/// *load bound* gives a peer room for `ceil(1.05 * fairShare)` slots at each rank (Mirrokni et al., "Consistent Hashing with Bounded
+/// Loads", 2016). If zones or weights are very unequal, the builder exceeds the load bound rather than break the zone rule.
 ///
-/// The builder uses ``SlotPreferences`` instead of the paper's ring, because the alternatives move more slots. These figures are for one of
-/// N peers leaving, with 2 ranks, and are the worst of 20 to 200 member sets. A slot is *promoted* if it goes to its first replica.
-/// - `SlotPreferences`: With 16 peers, 1.05/N of the slots move and 99.6 % are promoted (100 peers: 1.24/N and 93 %, mean 98.4 %). The load
-///   bound barely applies up to 8 peers, and displaces 0.01 % of the slots at 16.
-/// - A ring with 150 points per peer: With 16 peers, 1.25/N move (100 peers: 1.58/N) and 90 % are promoted (mean 97 %). Shares vary by 8 %,
-///   so the load bound displaces 1.5 % of the slots, and different ones for each member set.
+/// The builder uses ``SlotPreferences`` instead of the paper's ring, because fewer slots move. The figures below apply when one of N peers
+/// leaves a placement with 2 ranks. Each is the worst result from 20 to 200 member sets. A slot is *promoted* if its first replica becomes
+/// its owner.
+/// - `SlotPreferences`: With 16 peers, 1.05/N of the slots move and 99.6 % are promoted. With 100 peers, 1.24/N move and 93 % are promoted
+///   (mean 98.4 %). The load bound has almost no effect with up to 8 peers. With 16 peers, it displaces 0.01 % of the slots.
+/// - A ring with 150 points per peer: With 16 peers, 1.25/N move and 90 % are promoted (mean 97 %). With 100 peers, 1.58/N move. The peers'
+///   shares vary by 8 %, so the load bound displaces 1.5 % of the slots. It displaces different slots for each member set.
 /// - Plain rendezvous order: With 100 peers, 1.39/N move.
-/// - Assigning the nearest pairs first, instead of slot by slot: As many slots move, but fewer are promoted (100 peers: mean 96.7 %).
+/// - Assigning the nearest peer-slot pairs first: The same number of slots move, but fewer are promoted (mean 96.7 % with 100 peers).
 ///
-/// With zones, a killed owner's successor may be in the same zone and have no data, so it has to fetch the slot from the existing replica,
-/// which keeps its data. With `m` of `N` peers in each zone, this affects `(m - 1) / (N - 1)` of the slots.
+/// When an owner is killed, its successor may be a peer in the same zone, which has no data. The successor then fetches the slot from the
+/// existing replica. If each zone has `m` of the `N` peers, this happens to `(m - 1) / (N - 1)` of the slots.
 ///
 /// The builder uses unsafe buffers, because it makes millions of accesses and arrays are fifty times slower in a debug build.
 struct PlacementBuilder: ~Copyable {
-    /// The number of peers per slot, which is at most the number of members that have a weight.
+    /// The number of peers per slot. It cannot exceed the number of members with a nonzero weight.
     let ranks: Int
     /// The member index for each slot and rank, at position `slot * ranks + rank`.
     private(set) var table: ContiguousArray<UInt16> = []
 
-    /// A member that has a weight. The buffers below identify peers by their position in `peers`.
+    /// A member with a nonzero weight. The buffers below identify peers by their position in `peers`.
     private struct Peer {
         var member: UInt16
         var weight: Int
@@ -36,14 +37,14 @@ struct PlacementBuilder: ~Copyable {
     private let peers: UnsafeMutableBufferPointer<Peer>
     private let zoneCount: Int
     private let preferences: SlotPreferences
-    /// The table under construction. It has the layout of `table`, but stores positions in `peers`.
+    /// The table under construction. It has the same layout as `table`, but its elements are indices into `peers`.
     private let assignments: UnsafeMutableBufferPointer<UInt16>
     /// The number of slots that each peer has at the current rank.
     private let loads: UnsafeMutableBufferPointer<Int>
     /// The number of peers that have room at the current rank, per zone and in total.
     private let peersWithRoomByZone: UnsafeMutableBufferPointer<Int>
     private var peersWithRoom = 0
-    /// The position of the search in ``makeRoom(_:_:)``, and how many more slots it may examine at the current rank.
+    /// The slot that ``makeRoom(_:_:)`` examined last, and the number of slots that it may still examine at the current rank.
     private var swapCursor = 0
     private var swapBudget = 0
 
@@ -117,7 +118,7 @@ struct PlacementBuilder: ~Copyable {
 
     /// Whether a peer is eligible for this rank, given the peers at the slot's lower ranks.
     private func isEligible(_ peer: Int, _ slot: Int, _ rank: Int) -> Bool {
-        // Each lower rank uses a different zone. If any zone is still unused, this peer must be in an unused zone.
+        // The lower ranks use one zone each, so an unused zone remains as long as the rank is below the number of zones.
         let needsNewZone = rank < zoneCount
         let start = slot * ranks
         for position in start..<start + rank {
@@ -138,7 +139,7 @@ struct PlacementBuilder: ~Copyable {
             let peer = preferences.peer(at: position)
             if isEligible(peer, slot, rank) { return peer }
         }
-        // An eligible peer always exists, either in an unused zone or among the `peers.count - rank` remaining peers.
+        // An eligible peer always exists. If a zone is unused, its peers are eligible. Otherwise, every peer not yet listed is eligible.
         return leastLoaded(slot, rank, where: { _ in true }) ?? 0
     }
 
@@ -150,7 +151,7 @@ struct PlacementBuilder: ~Copyable {
         return nil
     }
 
-    /// Whether any eligible peer has room. This avoids searching all peers when unequal zones or weights have filled the eligible ones.
+    /// Whether any eligible peer has room. With unequal zones or weights, all of them may be full. This check then saves a full search.
     private func hasEligiblePeerWithRoom(_ slot: Int, _ rank: Int) -> Bool {
         var eligibleCount = peersWithRoom
         let start = slot * ranks
@@ -171,9 +172,9 @@ struct PlacementBuilder: ~Copyable {
         return best
     }
 
-    /// Frees up an eligible peer when all of them are full. That happens with very unequal weights, or with barely more peers than ranks.
-    /// The search finds an earlier slot whose peer is eligible for `slot`, and moves that earlier slot to a peer with room. Lower ranks are
-    /// not changed, so that no rank depends on a higher rank.
+    /// Makes room at an eligible peer when all eligible peers are full. They can fill up if weights are very unequal, or if there are
+    /// barely more peers than ranks. The search finds an earlier slot whose peer is eligible for `slot`, and moves that earlier slot to a
+    /// peer with room. It changes only the current rank, because a lower rank must never depend on a higher one.
     private mutating func makeRoom(_ slot: Int, _ rank: Int) -> Int? {
         // At the last rank, each slot has only one candidate left, so no swap is possible.
         guard peersWithRoom > 0, rank > 0, rank < peers.count - 1 else { return nil }

@@ -4,13 +4,13 @@ internal import PeerCacheCore
 ///
 /// The distance between a peer and a slot does not depend on any other peer. When an owner leaves, the rest of each list is therefore
 /// unchanged, and the first replica is next in line. This is rendezvous hashing (Thaler and Ravishankar, "Using Name-Based Mappings to
-/// Increase Hit Rates", 1998). Weights use exponentially distributed distances (Schindelhauer and Schomaker, "Weighted Distributed Hash
-/// Tables", 2005).
+/// Increase Hit Rates", 1998). To support weights, the distances are exponentially distributed (Schindelhauer and Schomaker, "Weighted
+/// Distributed Hash Tables", 2005).
 ///
 /// This type departs from rendezvous hashing in two ways. First, each peer visits the slots in its own pseudo-random order, as in Maglev
-/// (Eisenbud et al., 2016), and its k-th visit gets roughly the k-th smallest distance. Independent distances would double the variance of
-/// the peers' shares, so the load bound would move more slots. Second, the visits stop when the lists are long enough, so the work does not
-/// grow with the number of peers.
+/// (Eisenbud et al., 2016), and gives each slot a larger distance than the one before. Drawing the distances independently would double the
+/// variance of the peers' shares, and the load bound would then move more slots. Second, the visits stop when the lists are long enough, so
+/// the work does not grow with the number of peers.
 struct SlotPreferences: ~Copyable {
     /// All visits, sorted by slot and then by distance. The upper 48 bits hold the distance, and the lower 16 hold the peer.
     private let visits: UnsafeMutableBufferPointer<UInt64>
@@ -24,7 +24,7 @@ struct SlotPreferences: ~Copyable {
     init(peers: [(id: PeerID, weight: Int)]) {
         let weight = peers.reduce(0) { $0 + $1.weight }
         let maxDistance = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
-        // On average, each slot gets `depth` visits. Allow two extra visits per peer, of which one is needed for rounding.
+        // On average, each slot gets `depth` visits. Rounding can add one visit per peer, so allow two to be safe.
         let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
         let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
         let slots = UnsafeMutableBufferPointer<UInt16>.allocate(capacity: visitsMax)
@@ -46,7 +46,7 @@ struct SlotPreferences: ~Copyable {
         }
         for slot in 0..<Slot.count { starts[slot + 1] += starts[slot] }
         visits = .allocate(repeating: 0, count: count)
-        // Counting-sort the visits by slot, which shifts `starts` by one slot, and then insertion-sort each short list.
+        // Group the visits by slot with a counting sort. The sort shifts `starts` by one slot, so shift it back. Then sort each list.
         for visit in 0..<count {
             let slot = Int(slots[visit])
             visits[starts[slot]] = unsorted[visit]
@@ -93,7 +93,7 @@ struct SlotVisits {
     private var jitter: UInt32
     private let jitterStep: UInt32
 
-    /// The mean distance at weight 1. The farthest slot is about 10.3 times as far, so distances need 48 bits.
+    /// The mean distance for a peer of weight 1. The largest distance is about 10.3 times the mean, so distances need 48 bits.
     static let unit: UInt64 = 1 << 44
 
     init(id: PeerID, weight: Int) {
@@ -111,7 +111,7 @@ struct SlotVisits {
 
     /// Returns the next slot and its distance. Do not call this more than 16,384 times.
     mutating func next() -> (slot: Int, distance: UInt64) {
-        // Multiplying by an odd number, adding and xor-shifting are all bijections on 14 bits, so their composition is one too.
+        // Each step (odd multiplication, addition, xor-shift) permutes the 14-bit numbers, so no slot is visited twice.
         let mask = UInt32(Slot.count - 1)
         var slot = (UInt32(truncatingIfNeeded: count) &* keys.0 &+ keys.1) & mask
         slot ^= slot >> 7

@@ -1,9 +1,9 @@
 internal import CProtobufC
 
-/// A bump allocator for the protobuf-c structs of one frame that is being decoded, or one message that is being encoded.
+/// A bump allocator for protobuf-c structs. It serves one frame at a time when decoding, and one message at a time when encoding.
 ///
 /// protobuf-c can expand 1 MiB of malicious input into 84 MiB of structs, so the total has a hard cap. An allocation above the cap fails,
-/// and the frame is rejected. All memory is freed at once, except for the first block, so that ordinary frames do not allocate.
+/// and the frame is rejected. A reset keeps the first block of memory, so ordinary frames need no heap allocation.
 package final class BumpArena {
     private struct State {
         var current: UnsafeMutableRawPointer
@@ -94,7 +94,7 @@ package final class BumpArena {
 // MARK: Encoding
 
 extension BumpArena {
-    /// Calls `body` with an arena that has no cap. The copies that `body` makes in it are valid until it returns.
+    /// Calls `body` with an arena that has no cap. Data that is copied into the arena stays valid until `body` returns.
     static func withTemporary<Result>(_ body: (BumpArena) -> Result) -> Result {
         let arena = BumpArena()
         arena.reset(cap: .max)
@@ -111,7 +111,7 @@ extension BumpArena {
         return (count, copy.baseAddress)
     }
 
-    /// Copies the elements of a repeated field of messages, which protobuf-c expects as an array of pointers.
+    /// Copies the messages of a repeated field, and returns them as the array of pointers that protobuf-c expects.
     func messages<Message: BitwiseCopyable>(_ messages: [Message]) -> (Int, UnsafeMutablePointer<UnsafeMutablePointer<Message>?>?) {
         let (count, start) = repeated(messages)
         return repeated((0..<count).lazy.map { start?.advanced(by: $0) })

@@ -3,10 +3,10 @@ internal import CProtobufC
 internal import PeerCacheMembership
 package import PeerCacheStore
 
-/// Translates tags for peers of commit a5176cb, which support at most seven four-byte tags per value.
+/// Translates tags for legacy peers, which run commit a5176cb. They support at most seven four-byte tags per value.
 ///
-/// If such a peer stored a value without all its tags, a tag removal could miss the value. A value whose tags do not fit is therefore sent
-/// to that peer as a removal or a miss.
+/// If a legacy peer stored a value without all its tags, a tag removal could miss the value. So if a value's tags do not fit, the legacy
+/// peer is sent a removal or a miss instead of the value.
 package enum LegacyTags {
     package static let countMax = 7
     private static let tagBytes = 4

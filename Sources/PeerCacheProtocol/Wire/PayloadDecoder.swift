@@ -10,9 +10,9 @@ package enum PayloadDecoder {
         package var index: BucketIndex
         package var watermark: Stamp
         package var entries: [WireEntry]
-        /// The separate watermarks of caches that the sender is still fetching. Caches are identified by index, as in an entry.
+        /// The watermarks of caches whose entries the sender is still fetching. Each `cache` is an index, like ``WireEntry/cache``.
         package var cacheWatermarks: [(cache: Int, stamp: Stamp)] = []
-        /// Per-cache watermarks, by cache name. A cache uses the lower of its own watermark and ``watermark``. All buckets share this list.
+        /// For each named cache, an upper bound on ``watermark``. All buckets of a batch have the same list.
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 
@@ -21,13 +21,13 @@ package enum PayloadDecoder {
         _ body: (Message) throws(WireError) -> Result
     ) throws(WireError) -> Result {
         let arena = BumpArena()
-        // Double the usual memory limit, because an entry with only a zero watermark takes four bytes on the wire but a whole struct here.
+        // Double the usual memory limit. An entry that holds only a zero watermark is four bytes on the wire, but a whole struct in memory.
         arena.reset(cap: WireDecoder.arenaCap(frameBytes: 2 * bytes.count))
         guard let message = arena.unpack(bytes, initialize) else { throw .undecodable }
         return try body(message)
     }
 
-    /// Calls `body` for each bucket of a transfer batch, with the names of the caches that its entries refer to.
+    /// Calls `body` for each bucket of a transfer batch. It also passes the list of cache names that the entries refer to.
     /// - Returns: The number of requested slots that are finished, and the bucket at which the next slot continues.
     package static func transferBatch(
         _ bytes: UnsafeRawBufferPointer, _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void

@@ -11,7 +11,7 @@ package struct WireEntry {
         /// The value is too large for the batch, and must be fetched individually.
         case deferred = 2
     }
-    /// The index of the entry's cache in the cache names that ``PayloadDecoder/transferBatch(_:_:)`` passes with each bucket.
+    /// The entry's cache, as an index into the list of cache names. ``PayloadDecoder/transferBatch(_:_:)`` provides that list.
     package var cache: Int
     package var key: UnsafeRawBufferPointer
     package var value: UnsafeRawBufferPointer
@@ -41,8 +41,8 @@ package struct PullRequest: Hashable, Sendable {
 
 /// Builds the transfer batch for a `PullRequest` by adding whole buckets until the batch is full.
 package struct BatchBuilder: ~Copyable {
-    /// A batch accepts no more buckets once it has this many bytes or entries. If the byte target is reached within a bucket, that bucket's
-    /// remaining values are deferred.
+    /// A batch accepts no more buckets after it reaches either of these targets. If it reaches the byte target in the middle of a bucket,
+    /// the receiver has to fetch that bucket's remaining values separately.
     package static let bytesTarget = 64 * 1024
     package static let entriesTarget = 1_000
     /// A value above this size is left out of the batch, and the receiver fetches it separately.
@@ -80,7 +80,7 @@ package struct BatchBuilder: ~Copyable {
             if let legacyTags = tags.isEmpty ? [] : LegacyTags.encode(tags) {
                 entry.legacy_tags = arena.data(legacyTags)
             } else {
-                // A legacy peer cannot store these tags, so make the entry look like a removal to it. Newer peers read `hidden_value`.
+                // A legacy peer cannot store these tags, so present the entry as a removal. Newer peers find the value in `hidden_value`.
                 (entry.hidden_value, entry.value, entry.kind) = (entry.value, ProtobufCBinaryData(), WireEntry.Kind.tombstone.rawValue)
             }
         } else if info.sourceVersion > 0 {
@@ -101,8 +101,8 @@ package struct BatchBuilder: ~Copyable {
         return entry
     }
 
-    /// Ends the current bucket. It is omitted if it has neither entries nor an eviction watermark.
-    /// - Parameter cacheWatermarks: The separate watermarks of caches that this peer is still fetching.
+    /// Ends the current bucket. The bucket is left out of the batch if it has neither entries nor an eviction watermark.
+    /// - Parameter cacheWatermarks: The watermarks of caches whose entries this peer is still fetching.
     package mutating func end(
         _ bucket: BucketIndex, watermark: Stamp, cacheWatermarks: [(cache: CacheIndex, stamp: Stamp)] = [],
         name: (CacheIndex) -> [UInt8] = { _ in [] }
@@ -144,7 +144,7 @@ extension [UInt8] {
     }
 
     mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
-        if count == 0 { return }  // All empty arrays share their storage, so setting its count would be reported as a data race.
+        if count == 0 { return }  // All empty arrays share one buffer. Setting its count would be reported as a data race.
         self += [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
             if let base = buffer.baseAddress { write(UnsafeMutableRawPointer(base)) }
             initialized = count

@@ -1,11 +1,11 @@
 internal import CPeerWire
 internal import CProtobufC
 
-/// Describes a primary-backup cache in an `introduce` request, so that peers which have not registered it can store its values.
+/// Describes a primary-backup cache in an `introduce` request. The description lets a peer store values for a cache it has not registered.
 package struct WireCache: Hashable, Sendable {
     /// The cache's name, in UTF-8.
     package var name: [UInt8]
-    /// The fingerprint of the key type, value type and codec, as in a request.
+    /// The fingerprint of the key type, value type and codec. Requests carry the same fingerprint.
     package var type: UInt32
     package var copies: Int
     package var ackedBy: Int

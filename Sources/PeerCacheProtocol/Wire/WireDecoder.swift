@@ -11,8 +11,8 @@ package final class WireDecoder {
 
     package init() {}
 
-    /// Returns the memory limit for decoding a frame of `count` bytes. The constant part allows for many small items, because a response
-    /// without a value takes 6 bytes on the wire and about 200 in memory.
+    /// Returns the memory limit for decoding a frame of `count` bytes. The fixed 256 KiB is for frames with many small items. For example,
+    /// a response without a value takes 6 bytes on the wire but about 200 bytes in memory.
     package static func arenaCap(frameBytes count: Int) -> Int { min(256 * 1024 + 16 * count, 4 * 1024 * 1024) }
 
     package var arenaBytesAllocated: Int { arena.allocatedBytes }
@@ -61,12 +61,12 @@ package final class WireDecoder {
         }
         for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) { body(.cancel(id: id)) }
         if message.goodbye != 0 {
-            // An unknown reason from a newer version still closes the connection.
+            // A newer peer may send a reason that this version does not know. Close the connection anyway.
             body(.goodbye(message.goodbye.checkedDecrement.flatMap(Goodbye.init(rawValue:)) ?? .idle))
         }
     }
 
-    /// Calls `body` with a message whose tags came in the legacy form.
+    /// Converts a message's legacy tags to the current format, and then passes the message to `body`.
     private static func deliver(_ message: WireMessage, _ legacyTags: ProtobufCBinaryData, _ body: (WireMessage) -> Void) throws(WireError)
     {
         let tags = try LegacyTags.decode(legacyTags)
@@ -117,7 +117,7 @@ package final class WireDecoder {
     }
 
     private static func response(_ message: Peercache__Response) throws(WireError) -> WireResponse {
-        // An unknown status comes from a newer version.
+        // A newer peer may send a status that this version does not know.
         var response = WireResponse(id: message.id, status: ResponseStatus(rawValue: message.status) ?? .unsupported)
         response.value = UnsafeRawBufferPointer(message.value)
         response.ttlMilliseconds = ttl(message.ttl_ms)

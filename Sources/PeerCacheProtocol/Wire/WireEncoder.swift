@@ -5,7 +5,7 @@ package import PeerCacheMembership
 
 /// Encodes the individual items of a `PeerFrame`.
 ///
-/// A protobuf message is the concatenation of its fields, so a connection builds a frame by encoding each item in place at its end. Every
+/// A protobuf message is the concatenation of its fields, so a connection can encode each item directly onto the end of a frame. Every
 /// function calls `append(count, write)` exactly once. The caller must reserve `count` bytes and pass their address to `write`.
 package enum WireEncoder {
     package typealias Append = (_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) -> Void
@@ -39,7 +39,7 @@ package enum WireEncoder {
         message.flags = request.flags.rawValue
         message.chunked = request.chunkedBytes
         message.lease = request.lease
-        // Older peers that lack the `lease` field read the lease from `placement`.
+        // Older peers have no `lease` field, and read the lease from `placement` instead.
         message.placement = request.lease == 0 ? request.placement : request.lease
         message.scheme = request.quorumCode
         message.trace = .init(request.trace)
@@ -65,7 +65,7 @@ package enum WireEncoder {
         message.chunked = response.chunkedBytes
         message.message = .init(response.message)
         message.lease = response.lease
-        // Older peers that lack the `lease` field read the lease from `placement`.
+        // Older peers have no `lease` field, and read the lease from `placement` instead.
         message.placement = response.lease == 0 ? response.placement : response.lease
         message.near = response.near
         message.source_version = response.sourceVersion
@@ -118,7 +118,7 @@ package enum WireEncoder {
         pack(&message, field: 9, append)
     }
 
-    /// Encodes a time to live. Zero means that there is none, so the common case takes no bytes on the wire.
+    /// Encodes a time to live. "No expiry" is the common case, so it is encoded as zero, which takes no bytes on the wire.
     static func encoded(_ ttlMilliseconds: UInt64?) -> UInt64 {
         guard let ttlMilliseconds else { return 0 }
         return ttlMilliseconds == .max ? .max : ttlMilliseconds + 1

@@ -74,7 +74,7 @@ extension WireEncoder {
 }
 
 extension WireDecoder {
-    /// Decodes a gossip message. Returns `nil` for an unknown kind from a newer version.
+    /// Decodes a gossip message. Returns `nil` if a newer peer has sent a kind of message that this version does not know.
     static func gossip(_ message: Peercache__Gossip) throws(WireError) -> GossipMessage? {
         let id = PeerID(high: message.id_high, low: message.id_low)
         guard message.n_members <= WireLimits.membersMax, message.n_words <= 2 * WireLimits.membersMax + 2 else { throw .tooManyItems }
@@ -87,7 +87,7 @@ extension WireDecoder {
         case 6: return .relay(sequence: message.sequence, target: id, updates: try updates(message))
         case 7: return .updates(placement: message.digest, try updates(message))
         case 8:
-            // Ignore an unknown step from a newer version.
+            // Ignore the message if a newer peer has sent a step that this version does not know.
             guard let step = message.step.checkedDecrement.flatMap(Accusation.Step.init(rawValue:)) else { return nil }
             guard id != .none, message.incarnation > 0 else { throw .badMember }
             return .accusation(Accusation(step, id, incarnation: message.incarnation))

@@ -7,7 +7,8 @@ package import PeerCacheStore
 package struct WireListing: Hashable, Sendable {
     /// In a request, the first bucket to list. In a response, the first bucket that was not listed, or ``BucketIndex/count`` at the end.
     package var next: Int
-    /// A request names the slots to list, where empty means all that the receiver owns. A response names slots that may be incomplete.
+    /// In a request, the slots to list. An empty set means every slot that the receiver owns. In a response, the slots whose listing may be
+    /// incomplete.
     package var slots: SlotSet
     /// The keys of a response, encoded as ``WireKeys``.
     package var keys: [UInt8]
@@ -31,7 +32,7 @@ package struct WireListing: Hashable, Sendable {
 
 extension ByteStore {
     /// Builds the response to a request for a cache's keys, starting at the bucket `first`.
-    /// - Parameter incomplete: The slots in which this store may lack keys. The response names any of these slots that it has listed.
+    /// - Parameter incomplete: The slots in which this store may lack keys. If the listing covers such a slot, the response reports it.
     package func keys(
         of cache: CacheIndex, from first: Int, now: Tick, isWanted: (Slot) -> Bool, incomplete: SlotSet = SlotSet()
     ) -> WireListing {

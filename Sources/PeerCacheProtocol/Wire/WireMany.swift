@@ -45,8 +45,8 @@ package struct WireKeys: Sequence {
     }
 }
 
-/// The payload of a `setMany` request. Each pair is a key as in ``WireKeys``, the value's length as four little-endian bytes, and the
-/// value. Iteration stops at the first malformed pair.
+/// The payload of a `setMany` request. Each pair has three parts: a key encoded as in ``WireKeys``, the value's length as four
+/// little-endian bytes, and the value. Iteration stops at the first malformed pair.
 package struct WirePairs: Sequence, IteratorProtocol {
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
@@ -74,7 +74,7 @@ package struct WireItem: Hashable, Sendable {
     package struct NearCacheMetadata: Hashable, Sendable {
         package var stamp: Stamp
         package var ttlMilliseconds: UInt64?
-        /// Peers of commit a5176cb cannot read an item that has tags.
+        /// The value's tags. Peers running commit a5176cb cannot read an item that has tags.
         package var tags: ValueTags
 
         package init(stamp: Stamp, ttlMilliseconds: UInt64?, tags: ValueTags = .empty) {

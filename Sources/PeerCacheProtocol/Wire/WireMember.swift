@@ -56,7 +56,7 @@ extension Member {
         }
         var record = MemberRecord(id: id, address: PeerAddress(host: "", port: 0))
         (record.incarnation, record.hlc) = (message.incarnation, message.hlc)
-        // An unknown cause from a newer version still means that the member is dead.
+        // A newer peer may send a cause that this version does not know. The member is dead regardless.
         let cause = status == .dead ? message.cause.checkedDecrement.flatMap(DeathCause.init(rawValue:)) ?? .silent : nil
         self.init(record, status: status, cause: cause, since: message.since)
     }

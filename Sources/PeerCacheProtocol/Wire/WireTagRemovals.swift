@@ -4,7 +4,7 @@ package import PeerCacheStore
 
 /// The payload of a `removeTags` request.
 package struct WireTagRemovals: Hashable, Sendable {
-    /// The maximum number of records in one request. It keeps the request within one frame, so it stays in order with other requests.
+    /// The maximum number of records in one request. A request must fit in one frame, or other requests could overtake it.
     package static let countMax = 4096
 
     package var records: [TagRemovalRecord]

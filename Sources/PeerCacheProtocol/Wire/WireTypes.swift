@@ -14,34 +14,34 @@ package enum RequestKind: UInt32, Sendable {
     case remove = 4
     /// Replicates a value or tombstone from the owner, with its stamp.
     case apply = 5
-    /// Returns the peer's clock and replication progress. The first round of `removeAll` needs the clock, and the caller's journal needs
-    /// the progress. The request has no side effects, so it also serves as a probe for an unresponsive peer.
+    /// Returns the receiver's clock reading, which the first round of `removeAll` needs. It also returns the receiver's replication
+    /// progress, which the caller's journal needs. The request has no side effects, so it is also used to probe an unresponsive peer.
     case readClock = 6
     /// Raises a cache's watermark to the stamp, in the second round of `removeAll`. Peers running commit a5176cb also use this request to
     /// remove tags, by setting the `tags` flag.
     case clearCache = 7
     /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
-    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `Claim`, and the response a `ClaimAnswer`.
+    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `Claim`. The response is a `ClaimAnswer`.
     case claim = 9
     /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `Page`.
     case pull = 10
     /// Asks which buckets differ. The payload is a `Compare`, and the response is a `Compare` that lists only the differing buckets.
     case compare = 11
-    /// Asks a voter of strict caches to leave all earlier placements. The payload is a `Seal`, and the response is a `SealAnswer`.
+    /// Asks a voter to stop voting under all earlier placements. The payload is a `Seal`, and the response is a `SealAnswer`.
     case seal = 12
-    /// Reads a key of a strict cache from one voter under `placement`.
+    /// Reads a key of a strict cache from one voter. The response counts as a vote only for the placement that the request names.
     case read = 13
-    /// Stores a stamped write of a strict cache at one voter. Its acknowledgement counts as a vote under `placement`.
+    /// Stores a strict cache's write at one voter. The response counts as a vote only for the placement that the request names.
     case store = 14
-    /// Delivers a load's result from the caller that holds the lease. The stamp identifies the old value that was sent with the lease.
+    /// Sends the owner a value that the caller loaded under a lease. The stamp identifies the old value that came with the lease.
     case fill = 21
     /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that a former owner acknowledged, but may not have
     /// replicated before it died.
     case removeOlder = 20
     /// Reads a key's entry and latest known stamp from its owner, without loading it.
     case look = 24
-    /// Sets or removes a key, but only if the key is unchanged after the caller's `look` request. The `tombstone` flag selects a removal.
+    /// Sets or removes a key, provided that it has not changed since the caller's `look` request. The `tombstone` flag selects a removal.
     case change = 25
     /// Lists a cache's keys. The request and the response both carry a ``WireListing``.
     case keys = 26
@@ -49,31 +49,33 @@ package enum RequestKind: UInt32, Sendable {
     case introduce = 28
     /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
     case status = 30
-    /// Tells the owner that another region has written a key. The owner removes its value unless the value matches `digest`, which is zero
-    /// if the write was a removal. If `expectedStamp` is set, the owner instead stores the request's value, provided that the key still has
-    /// that stamp. If `expectedStamp` is set and the request has no value, the owner only checks the stamp.
+    /// Tells the owner that another region has written a key. The owner removes its value unless the value matches `digest`. A digest of
+    /// zero means that the write was a removal. The request works differently if `expectedStamp` is set. The owner then checks that the key
+    /// still has that stamp, and if so stores the request's value, if there is one.
     case outdate = 31
     /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
     case outdateBuckets = 32
-    /// Hands off a leaving peer's unsent bucket invalidations. The payload is a ``BucketSet``, and `cache` names their target region.
+    /// Passes on the bucket invalidations that a leaving peer has not sent yet. The payload is a ``BucketSet``. The `cache` field names the
+    /// region that must receive them.
     case owe = 33
 
-    /// Sets several keys, or removes them with the `tombstone` flag. The payload is a ``WirePairs``. The response has the first write's
-    /// stamp, and one byte per key, which is 1 if that key must be retried individually.
+    /// Sets several keys, or removes them if the `tombstone` flag is set. The payload is a ``WirePairs``. The response has the first
+    /// write's stamp and one byte per key. A byte of 1 means that the key must be retried individually.
     case setMany = 34
-    /// Compares the stamps of an `Everywhere` value. A receiver with a newer value returns it. A receiver that is behind catches up first.
+    /// Compares the stamps of an `Everywhere` value. If the receiver's value is newer, the receiver returns it. If it is older, the
+    /// receiver catches up before it responds.
     case everywhere = 35
     /// Renews the sender's ``OwnershipLease``. The receiver responds with `notOwner` if it has declared the sender dead.
     case renewLease = 50
-    /// Notifies a replica of the keys that the owner has served. The payload is the hashes of a ``RecentReads/Notice``.
+    /// Tells a replica which keys have been read at the owner. The payload contains the key hashes of a ``RecentReads/Notice``.
     case noteReads = 51
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
-    /// Locks and reads keys for the transaction whose ID is in `updateLock`. If that is zero, the keys are only read. The payload is a
-    /// ``WireKeys``, `ttlMilliseconds` is the caller's timeout, and the `value` and `readOnly` flags apply. The response is a `LockReply`,
-    /// which may cover only the first keys.
+    /// Locks and reads the keys in a ``WireKeys`` for a transaction. `updateLock` is the transaction's ID, or zero to read without locking.
+    /// `ttlMilliseconds` is the caller's timeout. The request can have the `value` and `readOnly` flags. The response is a `LockReply`,
+    /// which may stop before the end of the key list.
     case lock = 80
-    /// Releases the locks of the transaction `updateLock`. The payload is a ``WireKeys``.
+    /// Releases the locks of the transaction whose ID is in `updateLock`. The payload is a ``WireKeys``.
     case unlock = 81
     /// Responds with `overtaken` if one of the ``WireKeys`` is locked for writing, or has been written since `expectedStamp`.
     case validate = 82
@@ -100,16 +102,16 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let tombstone = RequestFlags(rawValue: 2)
     /// In an `apply` request, means that the value came from a loader and is subject to the admission policy.
     package static let fill = RequestFlags(rawValue: 4)
-    /// Marks a request that is part of a slot transfer. A `get` with this flag and `fallback` asks for the key's entry, or for its latest
-    /// known stamp if there is no entry. A `pull` with this flag treats slots that are stored only for strict caches as absent.
+    /// Marks a request that is part of a slot transfer. A `get` that also has the `fallback` flag returns the key's entry, or the latest
+    /// known stamp if there is no entry. A `pull` treats a slot as absent if the receiver stores it only for strict caches.
     package static let transfer = RequestFlags(rawValue: 8)
     /// In a `read` or `lock` request, asks the receiver to include the value.
     package static let value = RequestFlags(rawValue: 16)
     /// In a `get`, `getMany` or `set` request, means that the caller wants to keep a near-cache entry and receive invalidations for it.
     package static let near = RequestFlags(rawValue: 1 << 16)
-    /// Include the value only if it fits in the response's frame. The caller fetches a larger value later, from the newest replica.
+    /// Asks for the value only if it fits in the response's frame. The caller fetches a larger value later, from an up-to-date replica.
     package static let small = RequestFlags(rawValue: 1 << 17)
-    /// Asks for expired values too, because the sender keeps them as long as the receiver does. Used in `pull`, and in a `fallback` read.
+    /// In a `pull` or a `fallback` read, asks for expired values too. The sender keeps them for the same time as the receiver.
     package static let expired = RequestFlags(rawValue: 1 << 18)
     /// In a strict cache's `get` request, asks the owner to refresh the value that has the request's stamp. No response is sent.
     package static let refresh = RequestFlags(rawValue: 1 << 19)
@@ -126,13 +128,13 @@ package struct RequestFlags: OptionSet, Sendable {
     /// In a `look` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a `change` request, means
     /// that the caller releases the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
-    /// Asks for the value's tags in a `read`, `get` or `look` request. Only peers running commit a5176cb omit the tags without this flag.
+    /// In a `read`, `get` or `look` request, asks for the value's tags. The flag matters only if one of the peers runs commit a5176cb.
     package static let tags = RequestFlags(rawValue: 1 << 26)
     /// In a `get` request, means that the caller can load the key itself, but wants to do so only if the owner has no loader.
     package static let mayLoad = RequestFlags(rawValue: 1 << 27)
     /// In a `change` request, means that the new value keeps the tags of the old one.
     package static let keepTags = RequestFlags(rawValue: 1 << 28)
-    /// In a `clearCache` request, means that the sender is in another region, and that the sender notifies all remaining regions itself.
+    /// In a `clearCache` request, means that the sender is in another region. The sender notifies all other regions itself.
     package static let fromRegion = RequestFlags(rawValue: 1 << 29)
     /// In a `look` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting for the
     /// key's update lock. An owner running an older version may grant the lock anyway.
@@ -150,7 +152,7 @@ package enum ResponseStatus: UInt32, Sendable {
     case ok = 1
     /// The key has no value. Either the loader found none, or the key is not cached and cannot be loaded.
     case absent = 2
-    /// The receiver does not serve the key. If the response's `placement` equals the caller's, the receiver is still taking the slot over.
+    /// The receiver does not serve the key. If both peers have the same placement, the receiver is still taking the slot over.
     case notOwner = 3
     /// The owner has no loader for this cache.
     case noLoader = 4
@@ -182,8 +184,8 @@ package enum ResponseStatus: UInt32, Sendable {
     case removed = 21
     /// The `set` or `remove` was not applied, because its deadline had passed. A caller that is still waiting retries.
     case tooLate = 22
-    /// The owner asks the caller to load the key under `lease`, and to send the result in a `fill` request. This answers a `get` that has
-    /// the `loads` flag. If the response has a time to live, it also carries the old value.
+    /// The owner asks the caller to load the key and to send the result in a `fill` request. The `lease` field holds the lease. Only a
+    /// `get` with the `loads` flag receives this status. If the response has a time to live, it also carries the old value.
     case load = 23
     /// The `change` was not applied, because the key's latest known stamp has changed.
     case overtaken = 24
@@ -211,7 +213,7 @@ package enum WireLimits {
     package static let valueBytesCeiling = 64 * 1024 * 1024
     /// Once a frame reaches this size, the next item starts a new frame.
     package static let frameBytesTarget = 64 * 1024
-    /// A frame takes no more items after this many. Receivers reject frames that exceed ``itemsMax`` or need too much memory to decode.
+    /// The number of items at which a frame is full. Receivers reject frames that exceed ``itemsMax`` or need too much memory to decode.
     package static let frameItemsTarget = 1024
 }
 
@@ -234,14 +236,14 @@ package struct WireRequest {
     /// In a `set`, `remove` or `change` request, this is the caller's clock reading when it sent the request.
     package var stamp = Stamp.zero
     /// In a `change`, `outdate` or `validate` request, the stamp that the receiver compares with the key's stamp. In a `set`, `remove` or
-    /// `setMany` request, the start time of the caller's last unanswered write. The owner refuses that write if it arrives later.
+    /// `setMany` request, the start time of the caller's last unanswered write. If that older write still arrives, the owner rejects it.
     package var expectedStamp = Stamp.zero
     package var flags = RequestFlags.none
     /// The size of a value that follows in chunks, or zero if the value is inline.
     package var chunkedBytes: UInt64 = 0
     /// The digest of the sender's placement.
     package var placement: UInt64 = 0
-    /// The update lock token that `look` returned, sent back in `change`. It uses the `placement` field, which commit a5176cb reads.
+    /// The update lock token. `look` returns it, and `change` sends it back. It is stored in `placement`, where commit a5176cb expects it.
     package var updateLock: UInt64 {
         get { placement }
         set { placement = newValue }
@@ -258,16 +260,16 @@ package struct WireRequest {
     }
     /// In a `fill` request, the lease under which the caller loaded the key.
     package var lease: UInt64 = 0
-    /// The N, R and W of a strict cache (``QuorumSizes/code``), or zero for other caches.
+    /// The quorum sizes of a strict cache (``QuorumSizes/code``), or zero for other caches.
     package var quorumCode: UInt32 = 0
     /// The caller's trace context, as a sequence of null-terminated names and values.
     package var trace = UnsafeRawBufferPointer(start: nil, count: 0)
     /// The value's tags (``ValueTags/bytes``). If there are any, the request has a value even if the `tombstone` flag is set.
     package var tags = UnsafeRawBufferPointer(start: nil, count: 0)
 
-    /// The time until which the caller waits, in milliseconds since 1970 by the caller's clock. `UInt64.max` means no limit.
+    /// The time at which the caller stops waiting, in milliseconds since 1970 on the caller's clock. `UInt64.max` means no limit.
     ///
-    /// This can be before the deadline, because callers give up early on an unresponsive owner. Chunked values get the full deadline.
+    /// Callers give up on an unresponsive owner before their deadline. They wait until the deadline only if the value is sent in chunks.
     package var limitMilliseconds: UInt64 {
         guard deadlineMilliseconds > 0, stamp.clock > 0 else { return .max }
         let deadline = UInt64(deadlineMilliseconds)
@@ -299,12 +301,12 @@ package struct WireResponse {
     package var lease: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
     package var replicatedThrough: UInt64 = 0
-    /// Why the key was not cached when the request arrived, even if `get` then loaded it. When `inspect` finds no value, it also sets
-    /// `ttlMilliseconds` to how long ago the value was dropped, and `stamp` to the stamp of the removal.
+    /// The reason why the key was not cached when the request arrived. It is set even if a `get` then loaded the key. If `inspect` finds no
+    /// value, two other fields add detail. `ttlMilliseconds` says how long ago the value was dropped, and `stamp` is the removal's stamp.
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.
     package var sourceVersion: UInt64 = 0
-    /// The value's tags. Peers of commit a5176cb send them only if the request has the `tags` flag.
+    /// The value's tags. Peers running commit a5176cb send them only if the request has the `tags` flag.
     package var tags = UnsafeRawBufferPointer(start: nil, count: 0)
 
     package init(id: UInt64, status: ResponseStatus) {
@@ -335,7 +337,7 @@ package struct WireInvalidation: Hashable, Sendable {
 package struct WireHello: Sendable {
     package var record: MemberRecord
     package var settings: SettingsFingerprint
-    /// The weight of the sender's time (``ClusterTime/weight(members:at:)``).
+    /// The weight of the sender's clock if the two peers disagree about the time (``ClusterTime/weight(members:at:)``).
     package var clockWeight = 0
 
     package init(record: MemberRecord, settings: SettingsFingerprint) {

@@ -56,7 +56,7 @@ package protocol MessageHandler: Sendable {
     func closed(_ connection: PeerConnection)
 }
 
-/// Decodes the transport's requests for a ``MessageHandler``, and handles each within its caller's trace.
+/// Decodes the transport's requests and passes them to a ``MessageHandler``. The handler runs within the caller's trace.
 package struct MessageDecoder: PeerRequestHandler {
     private let handler: any MessageHandler
 

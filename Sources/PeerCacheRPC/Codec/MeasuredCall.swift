@@ -31,7 +31,7 @@ struct MeasuredCall {
         #endif
     }
 
-    /// Calls `encode` to append the request, and attaches the trace. This runs under the connection's lock, so it must not call a tracer.
+    /// Calls `encode` to append the request, and attaches the trace. This must not call a tracer, because the connection's lock is held.
     mutating func encode(into frames: inout OutboundFrames, _ encode: (inout OutboundFrames) -> Void) {
         #if Tracing
         frames.trace = trace
@@ -66,7 +66,7 @@ struct MeasuredCall {
 }
 
 extension Cluster {
-    /// Runs a loader in a span of its own, if the read that caused it is traced. The loader's spans become children of that span.
+    /// Runs a loader in a new span if the read that triggered the load is traced. The loader's own spans become children of the new span.
     package func traceLoad<Result>(cache: String, _ load: () async throws -> Result) async rethrows -> Result {
         #if Tracing
         guard let context = InstrumentationContext.current else { return try await load() }
@@ -86,7 +86,7 @@ extension Cluster {
     }
 }
 
-/// Runs `body` within the trace that a request carries. Tasks that it starts, such as loaders, inherit the trace.
+/// Runs `body` within the trace that a request carries. Tasks that `body` starts, such as loaders, inherit the trace.
 func continueTrace(_ trace: UnsafeRawBufferPointer, _ body: () -> Void) {
     #if Tracing
     if let context = TraceCarrier.context(in: trace) { return InstrumentationContext.withValue(context, operation: body) }

@@ -1,5 +1,5 @@
 // Maps a ``Request`` to the fields of a ``WireRequest`` and back. Several fields mean different things in different requests, because the
-// format has to stay compatible with released peers. Only this folder knows about that.
+// format has to stay compatible with released peers. Code outside this folder does not need to know how the fields are reused.
 
 extension Message {
     package var kind: RequestKind { request.header(isRemoval: content?.isRemoval ?? false).kind }

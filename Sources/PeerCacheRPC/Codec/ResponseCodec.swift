@@ -50,13 +50,13 @@ package struct Reply: Sendable {
     package let id: UInt64
     package let connection: PeerConnection
 
-    /// Whether the requester accepts tags that it did not ask for. A legacy peer (commit a5176cb) does not. It uses an older format for
-    /// tags, and treats a response as a miss if the response's tags do not fit that format.
+    /// Whether this peer may send tags that the requester did not ask for. This is false for a legacy peer (commit a5176cb), which uses an
+    /// older tag format. If the tags did not fit that format, the legacy peer would get a miss instead of the value.
     package var acceptsTags: Bool { !connection.record.hasLegacyTags }
 
     package func reject(_ status: ResponseStatus) { send(.rejected(status)) }
 
-    /// Sends a response. A large value is sent in chunks, once the connection has buffer space for it.
+    /// Sends a response. A large value waits until the connection has buffer space for it, and is then sent in chunks.
     /// - Parameter hasRoom: Whether the caller has already reserved that space.
     package func send(_ response: Response, hasRoom: Bool = false) {
         guard id != 0, let status = response.status else { return }

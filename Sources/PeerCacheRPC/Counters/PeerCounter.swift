@@ -5,7 +5,7 @@ package enum PeerCounter: Int, CaseIterable, Sendable {
     /// Writes sent to replicas, and writes dropped because the queue was full or there was no connection.
     case copiesSent, copiesDropped
     /// Near-cache invalidations that were sent, received, or detected as missing. An owner tracks which peers have each key in their near
-    /// caches. If it has no room left to track a key, it invalidates the key and counts it in `sharersDisplaced`.
+    /// caches. When the owner has no room left to track a key, it invalidates the key and increments `sharersDisplaced`.
     case invalidationsSent, invalidationsReceived, invalidationGaps, sharersDisplaced
     /// Acknowledged writes that did not fit in the journal, and journal entries that were replayed to a new owner.
     case journalOverflows, journalReplays
