@@ -16,7 +16,7 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     /// The probe period, 10 ms...1 min. One member is probed per period.
     package var period: Duration = .seconds(1)
-    /// The offsets into the period at which direct pings are sent, ascending and starting at 0. At most 16.
+    /// When direct pings are sent, measured from the start of the period. The offsets must start at 0 and ascend. There may be up to 16.
     package var pingOffsets: [Duration] = [.zero, .milliseconds(100), .milliseconds(200)]
     /// The offset into the period at which indirect probes and new connection attempts start.
     package var indirectProbeOffset: Duration = .milliseconds(300)
@@ -24,8 +24,8 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var indirectProbeCount = 3
     /// How long a member that relays an indirect probe waits for the target's response before it sends a `nack`.
     package var nackAfter: Duration = .milliseconds(500)
-    /// The interval between a probe's new connections to its target, and their maximum number (0...16). The first connection is opened at
-    /// `indirectProbeOffset`.
+    /// A probe opens a new connection to its target at `indirectProbeOffset`, and then again at this interval. It opens at most
+    /// `freshDialsMax` connections (0...16).
     package var freshDialEvery: Duration = .milliseconds(100)
     package var freshDialsMax = 7
 
@@ -37,14 +37,14 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var suspicionMaxFactor = 6
     /// The number of other peers that must confirm a suspicion to reduce its timeout to the minimum, 0...16.
     package var confirmations = 2
-    /// The interval and the maximum number of challenges, which are pings that ask a suspected member to refute the suspicion.
+    /// The interval between challenges. A challenge is a ping that asks a suspected member to refute the suspicion.
     package var challengeInterval: Duration = .milliseconds(400)
     package var challengesMax = 8
-    /// The number of final challenges before a member is declared dead, their interval, and the total time to wait for a response.
+    /// The number of pings that are sent to a member as a final check before it is declared dead.
     package var finalChallenges = 4
     package var finalChallengeInterval: Duration = .milliseconds(100)
     package var finalChallengeTimeout: Duration = .milliseconds(400)
-    /// If a member sent a frame within this time, this peer pings the member before it accepts a report of the member's death.
+    /// If a member is reported dead but has sent a frame within this time, this peer pings the member before it accepts the report.
     package var recentFrameWindow: Duration = .seconds(1)
     /// If an input arrives more than this long after a deadline, the process is assumed to have been paused.
     package var pauseThreshold: Duration = .milliseconds(200)
@@ -56,7 +56,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var gossipFanout = 3
     /// Each update is sent `retransmitFactor * ceil(log10(N + 1))` times, where `N` is the cluster size. The range is 1...100.
     package var retransmitFactor = 4
-    /// The limits for the updates in one probe message and in one periodic gossip message. Each is 256 bytes...32 KiB.
+    /// The size limit for the updates in a probe message. `roundBytesMax` is the limit for a gossip round. Both are 256 bytes...32 KiB.
     package var piggybackBytesMax = 1_200
     package var roundBytesMax = 8_192
 
@@ -64,7 +64,7 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     /// The interval between full syncs with a random member, with 10 % jitter.
     package var syncEvery: Duration = .seconds(30)
-    /// A full sync also starts when a message arrives after this long without contact with any member.
+    /// If this peer has had no contact with any member for this long, the next message that arrives triggers a full sync.
     package var resyncAfterSilence: Duration = .seconds(5)
     /// The maximum size of the table, including departed members, 2...65,536. It also limits the members listed in one message.
     package var membersMax = 4_096
@@ -81,13 +81,13 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var redialJitter: Duration = .milliseconds(20)
     package var crashVoteDialInterval: Duration = .milliseconds(100)
     package var crashVoteDialTimeout: Duration = .milliseconds(250)
-    /// The number of consecutive rejected connection attempts that a watcher needs before it votes, 2...100.
+    /// A watcher votes only after this many dials in a row have been rejected, 2...100.
     package var rejectionsMin = 3
     /// A watcher votes only after its dials have been rejected for at least this long. A cluster of two uses `twoMemberRejectionSpan`.
     package var rejectionSpan: Duration = .milliseconds(500)
     package var twoMemberRejectionSpan: Duration = .seconds(1)
     package var voteValidFor: Duration = .seconds(2)
-    /// How long new crash votes on a member are blocked after a peer has objected that the member is alive.
+    /// When a peer objects that an accused member is alive, new crash votes on that member are blocked for this long.
     package var objectionCooldown: Duration = .seconds(30)
     /// The maximum number of concurrent crash votes, 1...4,096.
     package var crashVotesMax = 64
@@ -102,7 +102,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var dialTimeout: Duration = .seconds(2)
     /// The maximum number of dials in flight, 1...4,096.
     package var dialsMax = 64
-    /// The maximum number of dials in flight to discovered addresses that belong to no known member, 1...`dialsMax`.
+    /// The maximum number of dials in flight to discovered addresses that are not yet matched to a member, 1...`dialsMax`.
     package var candidateDialsMax = 3
     /// The initial delay before a failed dial is retried, at least 1 ms. It doubles up to `backoffMax`.
     package var backoffMin: Duration = .milliseconds(20)
@@ -112,8 +112,8 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     /// The maximum number of discovered addresses to keep, 1...65,536.
     package var candidatesMax = 4_096
-    /// The intervals between discovery lookups, with 10 % jitter. `resolveEveryAlone` applies until this peer first contacts a member.
-    /// After that, the interval is `resolveEvery`, or `resolveEveryPartial` while any discovered address belongs to no known member.
+    /// The interval between discovery lookups until this peer first contacts a member. Later lookups use `resolveEveryPartial` if any
+    /// discovered address is not matched to a member, and `resolveEvery` otherwise. All three intervals have 10 % jitter.
     package var resolveEveryAlone: Duration = .seconds(5)
     package var resolveEveryPartial: Duration = .seconds(15)
     package var resolveEvery: Duration = .seconds(60)
@@ -124,11 +124,11 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// How long a discovery result that omits this peer is treated as possibly stale. CoreDNS caches responses for 30 s, and a node-local
     /// cache adds another 5 s.
     package var staleDiscoveryTimeout: Duration = .seconds(40)
-    /// How long to wait before redialling an address at which something other than a compatible peer responded.
+    /// If a dial reaches something other than a compatible peer, the address is not dialled again for this long.
     package var foreignCooldown: Duration = .seconds(60)
     /// The minimum interval between two warnings about the same problem.
     package var warningEvery: Duration = .seconds(600)
-    /// The interval between dials to a random dead member, with 10 % jitter. After `retryFastFor`, it slows to `retryEverySlow`.
+    /// The interval between dials to dead members, with 10 % jitter. `retryEverySlow` applies to members dead for over `retryFastFor`.
     package var retryEvery: Duration = .seconds(5)
     package var retryEverySlow: Duration = .seconds(30)
     package var retryFastFor: Duration = .seconds(600)

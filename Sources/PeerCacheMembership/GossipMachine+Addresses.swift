@@ -11,7 +11,7 @@ extension GossipMachine {
     private static let warningsMax = 1_024
     /// A member that has been dead for longer than this is retried only if discovery still lists its address.
     private static let unlistedRetryFor = Duration.seconds(3_600)
-    /// For this long after a member's death, dead members are redialled every second.
+    /// When a member dies, this peer dials one dead member per second for this long.
     private static let recentDeathWindow = Duration.seconds(10)
     private static let dialBacksMax = 2
 
@@ -29,8 +29,8 @@ extension GossipMachine {
 
     // MARK: Address reuse
 
-    /// Called when `peer` has responded at `address`. Any other member that advertises this address has probably been replaced by `peer`,
-    /// so that member is pinged, and is declared dead if it does not respond.
+    /// Called when `peer` has responded at `address`. If another member advertises the same address, `peer` has probably replaced it. This
+    /// peer pings the old member and declares it dead if there is no response.
     mutating func challengeOtherMembers(_ peer: PeerID, at address: PeerAddress) {
         if configuration.isObserver { return }
         for member in members.values where member.record.address == address && member.status.isPresent {
@@ -48,7 +48,7 @@ extension GossipMachine {
         }
     }
 
-    /// Reports that two members respond at one address. Until `warningEvery` has passed, `old` is not challenged over this address again.
+    /// Reports that two members respond at the same address. The conflict will not trigger another challenge of `old` for `warningEvery`.
     mutating func noteConflict(of old: MemberRecord, with successor: PeerID?) {
         let other =
             successor
@@ -76,8 +76,8 @@ extension GossipMachine {
     // MARK: Dead members
 
     /// Dials a random dead member. This is the only way to heal a partition whose sides have declared each other dead. O(members).
-    /// Most partitions are short, so retries slow down over time. Just after a death, they run every second. The interval then rises to
-    /// `retryEvery`, and to `retryEverySlow` after the member has been dead for 10 minutes.
+    /// Most partitions are short, so retries slow down over time. They run every second just after a death, and later at `retryEvery`. A
+    /// member that has been dead for 10 minutes is only retried at `retryEverySlow`.
     mutating func retryDeadMember() {
         let includesOld = slowRetryAt <= now
         if includesOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
@@ -94,7 +94,7 @@ extension GossipMachine {
             if age < Self.recentDeathWindow { recent.append(member) }
         }
         retryAt = now + random.jittered(recent.isEmpty ? configuration.retryEvery : retryEveryRecent)
-        // Recently dead members are preferred. Every second retry chooses among all dead members, so that older deaths are not starved.
+        // Prefer members that died recently. Every other retry chooses among all dead members, so that the rest are still dialled.
         retries &+= 1
         if recent.isEmpty || retries.isMultiple(of: 2) { recent = dead }
         guard dials.count < configuration.dialsMax, let member = recent.randomElement(using: &random) else { return }

@@ -6,9 +6,9 @@ package enum BootstrapStatus: Hashable, Sendable {
     case searching
     /// Discovery does not list this peer yet, so other newly started peers may be missing too.
     case unlisted
-    /// Discovery did not respond during the whole search, so other peers may exist.
+    /// The search ended without any response from discovery, so other peers may exist.
     case undiscovered
-    /// A handshake with one of the discovered addresses was rejected by either side.
+    /// The handshake with one of the discovered addresses was rejected, either by this peer or by the remote side.
     case foreign(PeerAddress, ForeignReason)
 
     /// Whether other peers are likely to be found within seconds.
@@ -34,8 +34,8 @@ extension GossipMachine {
 
     /// Whether this peer is still searching for its cluster. It must not serve any slot during the search.
     ///
-    /// Peers that start together can find each other before they find the existing cluster. The search therefore continues until every
-    /// discovered address has been tried, or until this peer knows a member that has run long enough to finish its own search.
+    /// Peers that start together can find each other before they find the existing cluster, so finding a member does not end the search.
+    /// The search ends when all discovered addresses have been tried, or when a known member has run for longer than `searchTimeout`.
     package var isSearching: Bool {
         if let bootstrapStatus { return bootstrapStatus.isSearching }
         let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchTimeout.millisecondsRoundedUp))
@@ -53,8 +53,8 @@ extension GossipMachine {
         return mayBeUnlisted && now - since < configuration.staleDiscoveryTimeout
     }
 
-    /// Whether the discovery result may be older than this peer, because name servers cache responses, even "no such name". A result that
-    /// lists this peer's host is recent enough to include every peer that started before this one.
+    /// Whether the discovery result may date from before this peer started. Name servers cache responses, even "no such name". If the
+    /// result lists this peer's host, it is recent enough to include every peer that started earlier.
     private var mayBeUnlisted: Bool {
         if !hasDiscovered { return true }
         return configuration.expectsOwnAddressInDiscovery

@@ -3,7 +3,7 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// The delay before redialling a peer that sent a goodbye. Such a peer is either opening another connection or rejecting this peer.
     private static let pauseAfterGoodbye = Duration.seconds(1)
-    /// The number of locally closed connections to remember, because messages may still arrive on them.
+    /// This peer remembers this many connections after closing them, because messages may still arrive on those connections.
     private static let closedMax = 32
     /// A connection counts as stuck if nothing arrives on it for this long after a ping.
     private static let stuckAfter = Duration.milliseconds(300)
@@ -23,8 +23,8 @@ extension GossipMachine {
         let isNewcomer = members[peer] == nil
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
-            // The peer's record was rejected. If a member already has the peer's origin tag, send that member's record, so that the peer
-            // notices the clash and generates a new ID.
+            // The remote peer's record was rejected, possibly because an existing member has the same origin tag. In that case, send the
+            // existing member's record, so that the remote peer notices the clash and generates a new ID.
             postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
             if let existing = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
                 send(.updates(placement: digest, [MemberUpdate(existing, withRecord: true)]), to: peer, on: id)
@@ -40,7 +40,7 @@ extension GossipMachine {
         let isFirst = add(id, of: peer)
         if !hadContact { firstContactAt = now }
         sendInitialMessages(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
-        // If the peer's record differs from the stored one at the same incarnation, two processes have used its ID. Send the stored record.
+        // Two different records with the same incarnation mean that two processes have used this ID. Send the peer the stored record.
         if member.record.incarnation == record.incarnation, !member.record.hasSameContents(as: record) || member.record.hlc != record.hlc {
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
         }
@@ -73,7 +73,7 @@ extension GossipMachine {
             challengeOnNewConnection(peer, on: id)
             if let dialledAt, dialledAt >= suspicion.startedAt { clearSuspicion(peer) }
         } else if member.status == .dead || member.status == .suspect {
-            // Tell the member its status, so that it can refute.
+            // Tell the member that it is considered dead or suspect, so that it can refute the claim.
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: id)
         }
         if let report = links[peer]?.deathReport { send(.updates(placement: digest, [report]), to: peer, on: id) }
@@ -95,7 +95,7 @@ extension GossipMachine {
             if link.open.isEmpty { links[peer] = nil }
             return
         }
-        // The goodbye comes from the member itself, so it is proof enough. Do not wait for the `left` update, which may have been lost.
+        // A `leaving` goodbye proves that the member has left. Do not wait for the `left` update, which may have been lost.
         if case .closedByPeer(.leaving) = outcome { return declareLeft(member) }
         var wait = random.duration(upTo: configuration.redialJitter)
         switch outcome {
@@ -112,8 +112,8 @@ extension GossipMachine {
         if link.open.isEmpty, crashVotes[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
     }
 
-    /// Handles the end of a connection that this peer closed. If the remote peer sent a `leaving` goodbye at the same moment, the goodbye
-    /// still counts, and the remote peer is marked as `left`.
+    /// Handles the end of a connection that this peer closed. The remote peer may have sent a `leaving` goodbye at the same moment. If so,
+    /// the remote peer is still marked as `left`.
     private mutating func handleLocalClose(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         guard case .closedByPeer(.leaving) = outcome, let peer = recentlyClosed.last(where: { $0.id == id })?.peer,
             let member = members[peer],
@@ -133,8 +133,8 @@ extension GossipMachine {
         } ?? Self.pauseAfterGoodbye
     }
 
-    /// Makes `peer` the next probe target. The number of extra probes per round is limited, so that connections that fail repeatedly cannot
-    /// starve the other members of probes. O(members).
+    /// Makes `peer` the next probe target. Each round allows only a limited number of extra probes. Otherwise, a connection that keeps
+    /// failing could prevent the other members from being probed. O(members).
     private mutating func probeNext(_ peer: PeerID) {
         if probe?.target == peer || configuration.isObserver { return }
         if let index = probeRound[probeRoundIndex...].firstIndex(of: peer) {
@@ -147,8 +147,8 @@ extension GossipMachine {
 
     /// Closes extra connections to `peer`. If `replacesStuck` is set, stuck connections are closed first, because `newest` replaces them.
     ///
-    /// Both ends must keep the same connection, so they apply the same rule. They prefer connections that the peer with the lower ID
-    /// dialled, and among those they keep the oldest. Each end then closes only the duplicates that it dialled itself.
+    /// Both peers must keep the same connection, so they apply the same rule: keep the oldest connection dialled by the peer with the lower
+    /// ID. If there is no such connection, they keep the oldest one. Each peer closes only the duplicates that it dialled itself.
     private mutating func closeDuplicates(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
         var retained: [Link.Connection] = []
@@ -167,7 +167,7 @@ extension GossipMachine {
                 close(connection.id, of: peer, .duplicate)
             }
         }
-        // The other side should close the duplicates that it dialled. Enforce the limit in case it does not.
+        // The remote peer should close the duplicates that it dialled. In case it does not, limit the number of open connections.
         let remaining = links[peer]?.open ?? []
         for connection in remaining.dropLast(Link.openMax) { close(connection.id, of: peer, .replaced) }
     }
@@ -182,13 +182,13 @@ extension GossipMachine {
         effects.append(.close(id, goodbye))
     }
 
-    /// Returns the connection to send on. It prefers connections that are not stuck, and then the one that most recently received a frame.
+    /// Returns the connection that most recently received a frame. A stuck connection is chosen only if all connections are stuck.
     func preferredConnection(_ link: Link) -> ConnectionID? {
         if link.open.count <= 1 { return link.open.first?.id }
         return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.lastReceivedAt < $1.lastReceivedAt }?.id
     }
 
-    /// Whether the member sent a frame very recently. If so, a report of its death may be wrong, so this peer checks for itself first.
+    /// Whether the member sent a frame very recently. If so, a report of its death may be wrong, so this peer first pings the member.
     func hasRecentFrame(_ peer: PeerID) -> Bool {
         links[peer]?.open.contains { now - $0.lastReceivedAt < configuration.recentFrameWindow } ?? false
     }
@@ -203,7 +203,7 @@ extension GossipMachine {
         dial(peer, in: random.duration(upTo: configuration.redialJitter) + (me.id < peer ? .zero : configuration.crashVoteDialInterval))
     }
 
-    /// Clears the state for a departed member. Open connections are kept so that the member can refute on them.
+    /// Clears the state for a departed member. Its connections stay open, so that it can use them to refute its death.
     mutating func dropLink(to peer: PeerID) {
         links.change(peer) { link in
             link.dialAt = nil

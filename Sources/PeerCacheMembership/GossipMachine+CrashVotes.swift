@@ -1,30 +1,30 @@
 internal import PeerCacheCore
 
-/// Crash votes detect killed processes quickly. When a process is killed, the kernel closes its connections and refuses new ones. A member
-/// is declared crashed if a majority of its watchers (the peers that monitor it) observe this, and no peer gets a response from the member.
-/// See Membership.md, "Crashes".
+/// Crash votes detect killed processes quickly. When a process is killed, the kernel closes its connections and refuses new ones. Each
+/// member is monitored by several peers, called its watchers. The member is declared crashed if it refuses connections from a majority of
+/// its watchers and responds to no peer. See Membership.md, "Crashes".
 extension GossipMachine {
     /// The state of a crash vote on one member.
     struct CrashVote: Sendable {
         var incarnation: UInt32
         var openedAt: Instant
         var generation: UInt64
-        /// The sequence number of this vote's pings. They go to the accused member, and to three others to test this peer's own network.
+        /// The sequence number of this vote's pings. This peer pings the accused member, and pings three others to test its own network.
         var sequence: UInt64
-        /// Whether this peer is one of the member's watchers, which must dial it and may vote.
+        /// Whether this peer is a watcher of the accused member. Only watchers keep dialling the member and cast votes.
         var isWatcher: Bool
         var firstRejection: Instant?
         var rejections = 0
         /// Whether this peer has sent or received an accusation in this crash vote.
         var isAnnounced = false
-        /// Up to two other members that sent a frame after the vote opened. This peer needs them as proof that it is not cut off itself.
+        /// Up to two other members that have sent a frame since the vote opened. Their frames prove that this peer's own network works.
         var received: [PeerID] = []
         /// The time of each voter's latest vote.
         var votes = SortedMap<PeerID, Instant>()
     }
 
     private static let selfCheckMembers = 3
-    /// How long a crash vote stays open. If it has no result by then, the decision is left to the probes.
+    /// How long a crash vote stays open. If the vote has no result by then, the regular probes decide whether the member is dead.
     private static let crashVoteTimeout = Duration.seconds(5)
     private static let voteAgainAfter = Duration.milliseconds(500)
 
@@ -96,15 +96,15 @@ extension GossipMachine {
         if let current = crashVotes[peer], current.sequence == sequence { cancelCrashVote(peer) }
     }
 
-    /// Handles a new connection to `peer`. A dial that started after the crash vote opened proves that `peer` is alive, so it cancels the
-    /// vote. Any other connection may predate the crash, so `peer` is pinged on it.
+    /// Handles a new connection to `peer`. If this peer started the dial after the crash vote opened, `peer` is alive and the vote is
+    /// cancelled. Any other connection may date from before the crash, so this peer sends a ping on it to check.
     mutating func handleCrashVoteConnection(_ peer: PeerID, on connection: ConnectionID, dialledAt: Instant?) {
         guard let current = crashVotes[peer] else { return }
         if let dialledAt, dialledAt >= current.openedAt { return cancelCrashVote(peer) }
         send(.ping(sequence: current.sequence, placement: digest, updates: []), to: peer, on: connection)
     }
 
-    /// Cancels the crash vote because the member is alive, and sends an objection to the watchers if other peers know about the vote.
+    /// Cancels the crash vote because the member is alive. If other peers know about the vote, this peer sends the watchers an objection.
     private mutating func cancelCrashVote(_ peer: PeerID) {
         guard let current = crashVotes[peer] else { return }
         closeCrashVote(peer)
@@ -189,8 +189,8 @@ extension GossipMachine {
         if let current = crashVotes[peer], current.generation == generation { closeCrashVote(peer) }
     }
 
-    /// Called after this process was paused. Prevents rejected dials from before and after the pause from adding up to a vote. Each crash
-    /// vote's rejection count is reduced to at most one, and the pause does not count towards `rejectionSpan`.
+    /// Called after this process was paused. Dials rejected before the pause must not combine with later ones to trigger a vote. Each crash
+    /// vote therefore keeps at most one rejection, and the pause does not count towards `rejectionSpan`.
     mutating func delayCrashVotes(by lateness: Duration) {
         crashVotes.updateAll { _, current in
             current.rejections = min(current.rejections, 1)

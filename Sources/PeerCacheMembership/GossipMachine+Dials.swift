@@ -1,11 +1,11 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// How long after a dial's timeout the machine still waits for the transport to report the result.
+    /// When a dial times out, the machine waits this much longer for the transport to report the result.
     private static let reportGrace = Duration.seconds(5)
     /// Probes and challenges stop dialling a member while this many dials to the member are in flight.
     private static let freshDialsInFlightMax = 7
-    /// The backoff limit for members. It is short because a member is either reached or declared dead within a few attempts.
+    /// The maximum backoff between dials to a member. It is short because a member that fails a few dials is declared dead anyway.
     private static let memberBackoffMax = Duration.seconds(1)
 
     // MARK: Members
@@ -45,7 +45,7 @@ extension GossipMachine {
         return member.record.address
     }
 
-    /// Opens an additional connection to the member. It replaces any stuck connections, and its handshake counts as a response.
+    /// Opens an additional connection to the member, which replaces any stuck ones. A completed handshake shows that the member is alive.
     mutating func dialAdditional(_ peer: PeerID) {
         guard configuration.freshDialsMax > 0, let member = members[peer], let link = links[peer], canDial(member.record.address),
             link.dials < Self.freshDialsInFlightMax, dials.count < configuration.dialsMax
@@ -53,8 +53,8 @@ extension GossipMachine {
         startDial(to: member.record.address, .additional(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
-    /// Returns `false` if a recent dial to the address reached this process itself or reached a peer with a skewed clock. Dialling this
-    /// peer's own advertised address is allowed, because the address may be wrong and really belong to another peer.
+    /// Returns `false` if a recent dial to the address reached this process itself, or reached a peer with a skewed clock. This peer may
+    /// dial the address that it advertises, because that address may be wrong and really belong to another peer.
     func canDial(_ address: PeerAddress) -> Bool {
         (ownAddresses[address].map { $0 <= now } ?? true) && clockSkewCooldownEnd(of: address) == nil
     }
@@ -134,7 +134,7 @@ extension GossipMachine {
 
     private var candidateDials: Int { dials.values.count { $0.target == .candidate } }
 
-    /// Dials the discovered addresses that are due and belong to no known member, and schedules the next attempt. O(addresses).
+    /// Dials each discovered address that is not yet matched to a member, if its dial is due. Schedules the next attempt. O(addresses).
     mutating func dialSeeds() {
         guard stage == .joined, !seeds.isEmpty else { return }
         var availableDials = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)

@@ -15,7 +15,7 @@ extension GossipMachine {
         return seeds.values.contains { !$0.isKnown } ? configuration.resolveEveryPartial : configuration.resolveEvery
     }
 
-    /// Handles a discovery result, which may be incomplete if `failed` is set. An empty result keeps the old addresses in case DNS is down.
+    /// Handles a discovery result, which may be incomplete if `failed` is set. If it is empty, DNS may be down, so the old addresses stay.
     mutating func discovered(_ addresses: [PeerAddress], failed: Bool) {
         if !failed { hasDiscovered = true }
         if !hasDiscovered { discoveryRespondedAt = nil } else if discoveryRespondedAt == nil { discoveryRespondedAt = now }
@@ -81,9 +81,9 @@ extension GossipMachine {
         challengeOtherMembers(me.id, at: address)
     }
 
-    /// Handles a handshake with another process that has this peer's origin tag. Usually the whole ID is the same, because a machine was
-    /// cloned or restored from a snapshot. The process that started later must generate a new ID. If both started at the same time, the
-    /// process that dialled must generate one.
+    /// Handles a handshake with another process that has this peer's origin tag. Usually the two processes share the whole ID, because a
+    /// machine was cloned or restored from a snapshot. The process that started later must generate a new ID. If both started at the same
+    /// time, the process that dialled must generate the new ID.
     mutating func handleDuplicateIdentity(_ record: MemberRecord, on id: ConnectionID) {
         let isLater = record.hlc < me.hlc || record.hlc == me.hlc && !Self.isInbound(id)
         if isLater, stage == .idle || stage == .joined, shouldWarn(.duplicate) { emit(.duplicateIdentity) }
@@ -113,14 +113,14 @@ extension GossipMachine {
         }
         if foreignAddresses.count >= configuration.candidatesMax {
             foreignAddresses.removeAll { _, entry in now - entry.warnedAt >= configuration.warningEvery }
-            // `foreignAddresses` is full, so the warning's time cannot be recorded. Skip the warning, because it could not be rate-limited.
+            // The table is still full, so this warning could not be recorded for rate limiting. Skip the warning.
             if foreignAddresses.count >= configuration.candidatesMax { return }
         }
         foreignAddresses[address] = ForeignAddress(retryAt: cooldownEnd, warnedAt: now, reason: reason)
         emit(reason == .clock ? .clockSkew(address) : .foreignPeer(address, reason))
     }
 
-    /// Returns how long to skip a foreign address. Clock skew is retried sooner, because a clock can be corrected at any moment.
+    /// Returns how long to skip a foreign address. The delay is shorter after clock skew, because a clock can be corrected at any moment.
     func cooldown(after reason: ForeignReason) -> Duration {
         reason == .clock ? min(.seconds(5), configuration.foreignCooldown) : configuration.foreignCooldown
     }
@@ -133,8 +133,8 @@ extension GossipMachine {
         handleForeignAddress(at: member.record.address, .clock)
     }
 
-    /// Returns when an address that was rejected for clock skew may be dialled again, or `nil` if it may be dialled now. Until then, a
-    /// handshake would only fail again. Only clock skew suspends dials, because crash votes rely on other kinds of rejection as evidence.
+    /// After a rejection for clock skew, dials to the address are suspended because the handshake would fail again. Returns the end of the
+    /// suspension, or `nil` if there is none. Other rejections do not suspend dials, because crash votes need them as evidence.
     func clockSkewCooldownEnd(of address: PeerAddress) -> Instant? {
         guard let entry = foreignAddresses[address], entry.reason == .clock, entry.retryAt > now else { return nil }
         return entry.retryAt

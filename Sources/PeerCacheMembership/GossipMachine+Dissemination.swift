@@ -9,12 +9,12 @@ extension GossipMachine {
     private static let flushTokenEvery = Duration.milliseconds(100)
     private static let secondFlushAfter = Duration.milliseconds(50)
 
-    /// The number of placed members, including this peer. This is N in the protocol's formulas.
+    /// The number of alive or suspect members, including this peer. This is N in the protocol's formulas.
     var memberCount: Int { max(1, placedCount) }
 
     private var sendsMax: Int { configuration.retransmitFactor * max(1, IntegerLogarithm.base10RoundedUp(memberCount + 1)) }
 
-    /// Queues an update with the member's current state. Pass `withRecord` if other peers may lack its record.
+    /// Queues an update with the member's current state. Set `withRecord` if other peers may not have the member's record yet.
     mutating func enqueueUpdate(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
         guard let member = members[id], !configuration.isObserver else { return }
         queue.add(MemberUpdate(member, accuser: accuser, withRecord: withRecord), record: member.record)
@@ -28,7 +28,6 @@ extension GossipMachine {
 
     /// Sends the updates that are due and schedules the rest. Called after each input.
     mutating func sendDueUpdates() {
-        // There are no other members to send the updates to.
         if presentCount <= 1, !queue.isEmpty { queue = BroadcastQueue() }
         if queue.isEmpty {
             (gossipAt, flushAt, secondFlushAt, isUrgent) = (nil, nil, nil, false)
@@ -72,7 +71,7 @@ extension GossipMachine {
         for peer in receivers { sendOrQueue(.updates(placement: digest, updates), to: peer) }
     }
 
-    /// Sends the member's state to every connected peer. These sends do not count towards the update's send limit.
+    /// Sends the member's state to every connected peer. These messages do not count towards the update's retransmit limit.
     mutating func broadcast(_ id: PeerID) {
         guard let member = members[id] else { return }
         let updates = [MemberUpdate(member, withRecord: true)]

@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
 extension Member {
-    /// Decides which status wins if two entries have the same incarnation. `leaving` must outrank `suspect`. A suspected member holds
-    /// slots, so a suspicion would otherwise put a leaving member back into the placement.
+    /// Decides which status wins if two entries have the same incarnation. `leaving` must outrank `suspect`, because suspects own slots and
+    /// leaving members do not. Otherwise, suspecting a leaving member would assign slots to it again.
     private var rank: Int {
         switch status {
         case .alive: 0
@@ -25,7 +25,7 @@ extension Member {
             return Member(newer.record, status: .left, since: since)
         }
         if record.incarnation != other.record.incarnation { return newer }
-        // If two peers declared the same death, use the later timestamp, so that all peers purge the member at the same hour.
+        // If two peers both declared the member dead, use the later timestamp, so that all peers purge the member at the same hour.
         let local = (rank, since, cause?.rawValue ?? 0), remote = (other.rank, other.since, other.cause?.rawValue ?? 0)
         let winner = remote > local ? other : self
         return Member(record, status: winner.status, cause: winner.cause, since: winner.since)
@@ -33,7 +33,7 @@ extension Member {
 }
 
 extension MemberRecord {
-    /// Whether the records are equal apart from incarnation and timestamp. This distinguishes a refutation from an update.
+    /// Whether the records differ at most in incarnation and timestamp. If so, the newer record is only a refutation, not an update.
     func hasSameContents(as other: MemberRecord) -> Bool {
         var same = other
         same.incarnation = incarnation
@@ -47,11 +47,11 @@ extension GossipMachine {
 
     /// Where a member entry came from. The source decides whether this peer verifies the entry first, and whether it gossips the entry.
     enum Source {
-        /// This peer observed it directly.
+        /// This peer observed the member's state directly.
         case firstHand
-        /// It arrived as a gossip update. For a suspicion, `accuser` is the origin tag of the suspecting peer.
+        /// The entry arrived in a gossip update. For a suspicion, `accuser` is the origin tag of the suspecting peer.
         case gossip(PeerID, accuser: UInt32)
-        /// It arrived in a full sync.
+        /// The entry arrived in a full sync.
         case table(PeerID)
     }
 
@@ -64,7 +64,7 @@ extension GossipMachine {
         var missing: [PeerID] = [], isAccused = false
         for update in updates {
             if update.id == me.id {
-                // Fetch the record of the process that seems to share this peer's ID, to learn its address.
+                // Another process seems to be using this peer's ID. Fetch that process's record to learn its address.
                 if update.record == nil, update.status != .left, indicatesDuplicate(update), canVerifyDuplicate { missing.append(me.id) }
                 if handleUpdateAboutSelf(update) { isAccused = true }
             } else if let record = update.record ?? knownRecord(for: update) {
@@ -78,7 +78,7 @@ extension GossipMachine {
         return isAccused
     }
 
-    /// Returns the record that an update refers to, with the update's incarnation, or `nil` if the member table lacks that record.
+    /// Looks up the record that an update refers to, and returns a copy with the update's incarnation. Returns `nil` if it is unknown.
     private func knownRecord(for update: MemberUpdate) -> MemberRecord? {
         guard var record = members[update.id]?.record, record.hlc == update.recordTimestamp else { return nil }
         record.incarnation = update.incarnation
@@ -129,7 +129,7 @@ extension GossipMachine {
         adopt(result, over: local, source)
     }
 
-    /// Handles a death reported by a full sync. The member gets a chance to refute, because the report may stem from a healed partition.
+    /// Handles a death reported by a full sync. The report may date from a partition that has since healed, so the member may refute it.
     private mutating func verifySyncedDeath(_ report: Member, _ local: Member, from sender: PeerID) {
         if hasRecentFrame(report.record.id) { startFinalChallenges(report, from: sender) } else { suspect(local, deathReport: report) }
     }
@@ -154,7 +154,7 @@ extension GossipMachine {
         enqueueUpdate(id, withRecord: withRecord, accuser: accuser, urgently: isUrgent)
     }
 
-    /// Whether to gossip entries received in a full sync. `false` just after joining, because the other members already know those entries.
+    /// Whether to gossip entries received in a full sync. A peer that has just joined does not, because the others already know them.
     private var gossipsSyncedEntries: Bool { firstContactAt.map { now - $0 > configuration.resyncAfterSilence } ?? false }
 
     mutating func recordSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {

@@ -58,7 +58,7 @@ extension GossipMachine {
         return true
     }
 
-    /// Records contact with a member. After a long gap without any messages, starts a full sync because updates may have been missed.
+    /// Records contact with a member. If no message has arrived for a long time, updates may have been missed, so a full sync starts.
     mutating func noteContact(with peer: PeerID) {
         if let last = lastMessageAt, now - last >= configuration.resyncAfterSilence { sendDigest(to: peer) }
         lastMessageAt = now
@@ -72,8 +72,8 @@ extension GossipMachine {
         send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: connection)
     }
 
-    /// Starts a full sync if other peers' placement digests have differed from this peer's for a second. A brief difference is normal while
-    /// an update is spreading, but a longer one suggests that an update was missed.
+    /// Compares a received placement digest with the local one, and starts a full sync if the digests have kept differing for a second. A
+    /// brief difference is normal while an update is spreading. A lasting difference suggests that an update was missed.
     private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
         if remote == digest {
             placementDiffersSince = nil
@@ -112,7 +112,7 @@ extension GossipMachine {
         }
         if indicatesDuplicate(received) {
             verifyDuplicate(received.record)
-            // Other peers keep the first record they see for each incarnation. Raise the incarnation to replace the duplicate's record.
+            // Other peers keep the first record they see for an incarnation. Only a higher incarnation can replace the duplicate's record.
             if received.recordTimestamp > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
         }
         guard received.status == .dead || received.status == .suspect else { return false }

@@ -36,15 +36,15 @@ extension GossipMachine {
         if open.count < configuration.observedPeers {
             for peer in randomMembers(configuration.observedPeers - open.count, except: open) { dialSoon(peer) }
         }
-        // Repeat discovery soon, because all known members may have been replaced.
+        // No member is connected. The known members may all have been replaced, so repeat discovery soon.
         if open.isEmpty { resolveAt = resolveAt.map { min($0, now + Self.resolveEverySearching) } }
         if !open.isEmpty { sendDigest(to: open[random.below(open.count)]) }
     }
 
     private static let unlistedFor = Duration.seconds(5)
 
-    /// Removes members that have been missing from the received table summaries for several seconds. An observer needs this if the whole
-    /// cluster was replaced while it was disconnected, because the new members know nothing of the old ones and cannot report them as gone.
+    /// Removes members that the received table summaries have not listed for several seconds. This is needed if the whole cluster was
+    /// replaced while the observer was disconnected. The new members never knew the old members, so they cannot report them as gone.
     mutating func dropUnlisted(_ remote: TableSummary, _ cutoff: UInt64) {
         let listed = Set(remote.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
         for member in members.values where isListed(member, cutoff) {
@@ -62,7 +62,7 @@ extension GossipMachine {
         }
     }
 
-    /// Adopts the peer's purge cutoff, whether it is earlier or later than the local one, and repeats the sync.
+    /// Adopts the remote peer's cutoff time for purging departed members, even if it is earlier than the local one. Then repeats the sync.
     mutating func adoptCutoff(_ remote: TableDigest, of peer: PeerID) {
         guard remote.cutoff != departedCutoff else { return }
         departedCutoff = remote.cutoff

@@ -1,10 +1,11 @@
 internal import PeerCacheCore
 
-/// Probes one member per period. A probe pings its target directly, then asks other members (relays) to ping it, and also redials it.
+/// Probes one member per period. A probe first pings its target directly. If there is no response, the probe asks other members (relays) to
+/// ping the target, and opens new connections to the target.
 extension GossipMachine {
     private static let relaysMax = 256
 
-    /// The probe period, extended for poor local health and for a slow network.
+    /// The probe period. It is longer than configured if this peer is unhealthy or the network is slow.
     private var period: Duration {
         let scaledPeriod = scaled(configuration.period), actualDelay = indirectProbeOffset,
             configuredDelay = scaled(configuration.indirectProbeOffset)
@@ -43,7 +44,7 @@ extension GossipMachine {
         return nil
     }
 
-    /// Returns the members to probe: all others, or only those that this peer watches if the cluster is large.
+    /// Returns the members to probe. In a small cluster, this peer probes all others. In a large one, it probes only those that it watches.
     private func probeTargets() -> [PeerID] {
         if presentCount > configuration.fullMeshMax { return watchedByMe() }
         return members.values.filter { $0.status.isPresent && $0.record.id != me.id }.map(\.record.id)
@@ -57,7 +58,7 @@ extension GossipMachine {
 
     // MARK: Steps
 
-    /// Runs the probe's next step. Direct pings come first. The next step asks the relays and dials the target. Later steps only dial.
+    /// Runs the probe's next step. The first steps send direct pings. One step then asks the relays and dials. The remaining steps dial.
     mutating func stepProbe() {
         probeStepAt = nil
         guard let current = probe, !current.isAnswered, links.contains(current.target) else { return }

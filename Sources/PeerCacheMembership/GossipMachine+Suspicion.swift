@@ -13,8 +13,8 @@ extension GossipMachine {
             enqueueUpdate(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
         case .suspect: recordSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
         case .leaving:
-            // A leaving member holds no slots, so the suspicion is not gossiped. Its timeout still runs, so that a member that hangs cannot
-            // stay `leaving` forever.
+            // A leaving member owns no slots, so the suspicion is not gossiped. The suspicion still times out, so that a member that hangs
+            // does not stay `leaving` forever.
             if links.change(peer, { $0.suspicion == nil }) == true {
                 startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
             }
@@ -138,7 +138,7 @@ extension GossipMachine {
         if let ping = makeChallenge(for: peer) { send(ping, to: peer, on: connection) }
     }
 
-    /// Challenges a member that another peer reports as dead, but that recently sent a frame to this peer.
+    /// Challenges a member that was reported dead. The report is doubtful, because the member recently sent a frame to this peer.
     mutating func startFinalChallenges(_ report: Member, from sender: PeerID) {
         let peer = report.record.id
         guard let link = links[peer] else { return }
@@ -160,7 +160,7 @@ extension GossipMachine {
         startVerifying(peer, suspicion)
     }
 
-    /// Ends the suspicion because the member responded. Its status in the table stays unchanged until its refutation arrives.
+    /// Ends the suspicion because the member responded. The member's status in the table changes only when its refutation arrives.
     mutating func clearSuspicion(_ peer: PeerID) {
         if let suspicion = links[peer]?.suspicion, suspicion.isAddressReused, let member = members[peer] {
             noteConflict(of: member.record, with: suspicion.successor)

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
-/// A full sync makes two peers' member tables equal. The peers compare digests, exchange summaries of the parts that differ, and then fetch
-/// the records that they lack in batches.
+/// A full sync makes the member tables of two peers equal. The peers compare digests and exchange summaries of the parts that differ. Each
+/// peer then fetches its missing records in batches.
 extension GossipMachine {
     /// The progress of fetching missing records from one peer. One batch is in flight at a time.
     struct SyncSession: Sendable {
@@ -50,8 +50,8 @@ extension GossipMachine {
 
     mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if remote.cutoff < departedCutoff {
-            // The remote peer's purge cutoff is earlier, so it may still list members that this peer has purged. Reply with this peer's
-            // digest. Both peers then compare using this peer's cutoff, so they cannot exchange digests forever.
+            // The remote peer has an earlier purge cutoff, so it may still list members that this peer has purged. Reply with the local
+            // digest. The remote peer then compares using the later cutoff, so the exchange of digests cannot go on forever.
             if remote.low == digest, remote.high == secondDigest { return }
             return send(.digest(tableDigest), to: peer, on: connection)
         }
@@ -122,7 +122,7 @@ extension GossipMachine {
     private static func isNewer(_ one: TableSummary.Entry, than other: TableSummary.Entry) -> Bool {
         if one.status == .left || other.status == .left { return one.status == .left && other.status != .left }
         if one.incarnation != other.incarnation { return one.incarnation > other.incarnation }
-        // Treat `suspect` as `alive`. Suspicions spread by gossip, and would otherwise make tables differ constantly.
+        // Treat `suspect` as `alive`. Gossip already spreads suspicions, and comparing them here would make tables differ constantly.
         let rank = { (status: MemberStatus) in status.isPlaced ? 0 : status == .leaving ? 1 : 2 }
         return rank(one.status) > rank(other.status)
     }
@@ -204,7 +204,7 @@ extension GossipMachine {
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
         let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
         let missing = syncs[index].requested.filter { !received.contains($0) }
-        // Request missing entries again, because they may not have fit into the response. Give up only if the whole batch is missing.
+        // Missing entries may not have fit into the response, so request them again. Give up only if the response had none of the batch.
         if missing.count < syncs[index].requested.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
         syncs[index].requested = []
         requestNextBatch(index, on: connection)

@@ -46,9 +46,9 @@ extension GossipMachine {
         if member.status.isPresent, suspicion.isAddressReused { noteConflict(of: member.record, with: suspicion.successor) }
     }
 
-    /// Sends the death report to a member that has returned from `dead`, because the member may not know that it was declared dead. For
-    /// example, a paused process can wake up and refute an old suspicion, and its new incarnation overrides the death as well. This peer
-    /// sends the report now and on every new connection, and stops when the member raises its incarnation again.
+    /// Tells a member that has returned from `dead` that it was declared dead, because the member may not know. For example, a paused
+    /// process may wake up and refute an old suspicion. That refutation also overrides the death report, which the process never saw. This
+    /// peer sends the report now, and repeats it on every new connection until the member raises its incarnation again.
     private mutating func notifyReturningMember(on member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
@@ -97,7 +97,7 @@ extension GossipMachine {
         enqueueUpdate(me.id, withRecord: withRecord, urgently: true)
     }
 
-    /// Purges departed members beyond the limit, and emits `placementChanged` if the digest changed. Called after each input.
+    /// Purges departed members if there are too many, and emits `placementChanged` if the digest changed. Called after each input.
     mutating func commitTableChanges() {
         if seedsChanged, seedsAt == nil, stage == .joined, !seeds.isEmpty {
             seedsAt = now + (seeds.count <= 64 ? Duration.milliseconds(50) : .milliseconds(500))
@@ -120,14 +120,14 @@ extension GossipMachine {
             .sorted { ($0.since, $0.record.id) < ($1.since, $1.record.id) }
     }
 
-    /// Returns the member that departed first. Every join to a full table calls this, so it avoids the copy and sort of ``departed()``.
+    /// Returns the member that departed first. This avoids the sort in ``departed()``, because it runs on every join if the table is full.
     func oldestDeparted() -> Member? {
         if departedCount == 0 { return nil }
         let departed = members.keys.indices.lazy.filter { !members.values[$0].status.isPresent && members.keys[$0] != me.id }
         return departed.min { members.values[$0].since < members.values[$1].since }.map { members.values[$0] }
     }
 
-    /// Purges a departed member because of its age or for lack of space. Advances `departedCutoff`, so that gossip cannot add it back.
+    /// Purges a departed member because it is old or space is short. Advances `departedCutoff`, so that gossip cannot add the member back.
     mutating func purge(_ member: Member) {
         departedCutoff = max(departedCutoff, member.since == .max ? .max : member.since + 1)
         drop(member)

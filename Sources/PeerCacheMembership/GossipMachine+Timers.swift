@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// The most timers to run in one pass, which is enough for `membersMax` members. Any others run on the next `Input.tick`.
+    /// The maximum number of timers to run in one pass. It is enough for `membersMax` members. Any others run on the next `Input.tick`.
     private static let timersPerPass = 100_000
     private static let historyEvery = Duration.seconds(10)
     private static let historyMax = 7
@@ -60,7 +60,7 @@ extension GossipMachine {
 
     mutating func changeHealth(by change: Int) { healthScore = max(0, min(7, healthScore + change)) }
 
-    /// Extends all timeouts after this process was paused or overloaded, so that it does not suspect members for its own delay.
+    /// Extends all timeouts after this process was paused or overloaded. Otherwise, this peer would blame other members for its own delay.
     mutating func handleLocalPause(for lateness: Duration) {
         trace(.stoodStill(lateness))
         changeHealth(by: 1)
@@ -102,9 +102,9 @@ extension GossipMachine {
         crashVoteCooldowns.removeAll { _, until in until <= now }
     }
 
-    /// Emits `isolated` if this peer may be cut off from the cluster, meaning that more than half of the members of a minute ago are now
-    /// suspect or dead. A process that was restarted at the same address does not count as lost. This includes this peer's own predecessor.
-    /// No event is emitted if enough new members have joined to replace the lost ones. New members count even if they later left
+    /// Emits `isolated` if this peer may be cut off from the cluster, which means that it has lost more than half of the members in the
+    /// last minute. A member is lost if it is suspect or dead, unless a new process (possibly this peer) has taken over its address.
+    /// No event is emitted if at least as many members remain as were lost. New members count as remaining, and so do members that left
     /// gracefully.
     private mutating func detectIsolation() {
         // A leaving peer is no longer part of `placedCount`.
@@ -132,7 +132,7 @@ extension GossipMachine {
 
     /// A periodic sample of the member counts, used to detect isolation.
     struct MemberCountSample: Sendable {
-        /// The number of placed members, excluding this peer.
+        /// The number of alive or suspect members, excluding this peer.
         var others: Int
         var deaths: Int
         var left: Int

@@ -17,20 +17,20 @@ package struct GossipMachine: Sendable {
     var random: SplitMix64
     var stage = Stage.idle
 
-    /// This peer's own record, which is sent in handshakes. Its incarnation increases when the peer refutes, leaves or updates the record.
+    /// This peer's own record, which is sent in handshakes. Its incarnation increases on a refutation, on leaving, and on every change.
     package internal(set) var me: MemberRecord
-    /// The highest incarnation at which this peer is known to have been declared dead.
+    /// The highest incarnation in any report that this peer has received of its own death.
     var deadIncarnation: UInt32 = 0
     /// The member table, including this peer. It has at most `membersMax` entries.
     var members = SortedMap<PeerID, Member>()
-    /// The numbers of placed (including this peer), suspect and departed members in the table.
+    /// The number of alive or suspect members in the table, including this peer.
     var placedCount = 1
     var suspectCount = 0
     var departedCount = 0
     var presentCount: Int { members.count - departedCount }
     /// The total number of members that were declared dead while they were placed.
     var deathCount = 0
-    /// The members that died in the last minute and have not returned. Each value is the death's sequence number, from `deathCount`.
+    /// The members that died in the last minute and have not returned. Each maps to the value of `deathCount` at its death.
     var deaths = SortedMap<PeerID, Int>()
     /// The total number of placed members that left gracefully.
     var leftCount = 0
@@ -40,7 +40,6 @@ package struct GossipMachine: Sendable {
     /// The two checksums of the table (``MembershipView/digest``), which are updated incrementally.
     var digest: UInt64 = 0
     var secondDigest: UInt64 = 0
-    /// The digest in the most recent `placementChanged` event.
     var announcedDigest: UInt64 = 0
     /// Members that departed before this hybrid logical clock (HLC) reading are purged from the table and are not added again.
     var departedCutoff: UInt64 = 0
@@ -58,7 +57,7 @@ package struct GossipMachine: Sendable {
     /// The order in which members are probed in the current round.
     var probeRound: [PeerID] = []
     var probeRoundIndex = 0
-    /// The members that this peer watches for crashes, and the members that watch this peer. Only set in clusters above `fullMeshMax`.
+    /// The members that this peer watches for crashes. This and `watchingMe` are only set in clusters larger than `fullMeshMax`.
     var watched: [PeerID] = []
     var watchingMe: [PeerID] = []
     var watchedVersion: UInt64 = 0
@@ -84,10 +83,10 @@ package struct GossipMachine: Sendable {
     var hadContact: Bool { firstContactAt != nil }
     /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
-    /// When discovery first responded. A "no such name" response counts too, but only until a lookup fails for another reason.
+    /// When discovery first responded, even with "no such name". If no lookup has succeeded yet, any other failure resets this to `nil`.
     var discoveryRespondedAt: Instant?
     var joinedAt = Instant.zero
-    /// The time at which each known member was first missing from a received table summary. Only observers use this.
+    /// When each member first went missing from the received table summaries. Only observers use this.
     var unlisted = SortedMap<PeerID, Instant>()
     var syncs: [SyncSession] = []
     var crashVotes = SortedMap<PeerID, CrashVote>()
@@ -108,7 +107,7 @@ package struct GossipMachine: Sendable {
     var generation: UInt64 = 0
     var slowRetryAt = Instant.zero
     var retries: UInt64 = 0
-    /// Unresponsive members are not declared dead before this time. It is set after a pause, because this peer may have missed updates.
+    /// No suspicion can time out before this time. It is set after this process was paused, because updates may have been missed.
     var suspicionsResumeAt = Instant.zero
     var votingResumesAt = Instant.zero
     var firstContactAt: Instant?
@@ -133,7 +132,7 @@ package struct GossipMachine: Sendable {
     private static let passesPerInput = 8
 
     /// - Parameters:
-    ///   - me: This peer's record, with an incarnation of at least 1 and an ID generated for this start.
+    ///   - me: This peer's record. Its ID must be newly generated, and its incarnation must be at least 1.
     ///   - seed: The source of all randomness. The same seed and inputs produce the same effects.
     /// - Throws: `OwnRecordError` if the record has a ``MemberRecord/problem``.
     package init(_ configuration: GossipConfiguration, me: MemberRecord, seed: UInt64) throws(OwnRecordError) {
@@ -191,7 +190,7 @@ package struct GossipMachine: Sendable {
     }
 
     private mutating func finishInput() {
-        // A step can create work that is due immediately. For example, sending a message may require a dial. Two or three passes suffice.
+        // A pass can create more work that is due at once, such as a dial for a message that it sent. Two or three passes suffice.
         for _ in 0..<Self.passesPerInput {
             runTimers()
             if stage == .stopped { return nextDeadline = nil }
@@ -210,7 +209,7 @@ package struct GossipMachine: Sendable {
         queue.isEmpty && crashVotes.isEmpty && syncs.isEmpty && links.values.allSatisfy { $0.suspicion == nil }
     }
 
-    /// Returns the ID for the transport's `number`th accepted connection by setting the top bit. `number` must be below 2^63.
+    /// Converts the transport's number for an accepted connection into an ID by setting the top bit. `number` must be below 2^63.
     package static func inbound(_ number: UInt64) -> ConnectionID { number | 1 << 63 }
 
     package static func isInbound(_ connection: ConnectionID) -> Bool { connection >> 63 == 1 }

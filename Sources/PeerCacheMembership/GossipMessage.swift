@@ -34,11 +34,11 @@ package struct MemberUpdate: Hashable, Sendable {
 package struct Accusation: Hashable, Sendable {
     /// The raw values are part of the wire format.
     package enum Step: UInt8, Hashable, Sendable {
-        /// The member's address rejected a connection, and the receiver should investigate too.
+        /// The member's address rejected the sender's dial. The receiver should check the member too.
         case accuse
         /// The sender has seen enough rejections to vote that the member crashed.
         case vote
-        /// The member responded to the sender, which cancels the crash vote.
+        /// The member responded to the sender, so the crash vote is cancelled.
         case objection
     }
     package var step: Step
@@ -68,7 +68,7 @@ package struct TableDigest: Hashable, Sendable {
     }
 }
 
-/// The members that the sender knows in a range of IDs, without their records. A full sync uses it to find the records to fetch.
+/// Lists the sender's members in one range of IDs, without their records. A full sync uses the list to decide which records to fetch.
 package struct TableSummary: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         package var id: PeerID
@@ -86,8 +86,8 @@ package struct TableSummary: Hashable, Sendable {
     package var through: PeerID
     /// The entries in strictly ascending ID order. The decoder rejects any other order.
     package var entries: [Entry]
-    /// Whether the summary lists every member that the sender knows in the range. The receiver of a complete summary replies with a partial
-    /// summary, which lists only the entries that the sender lacks.
+    /// Whether the summary lists every member that the sender knows in the range. If so, the receiver replies with a partial summary, which
+    /// lists only the entries that were missing or outdated in this one.
     package var isComplete: Bool
     /// Members that departed before this HLC reading are excluded.
     package var cutoff: UInt64

@@ -7,7 +7,7 @@ extension GossipMachine {
     struct Link: Sendable {
         struct Connection: Sendable {
             var id: ConnectionID
-            /// When the last frame arrived, or when the handshake finished if none has.
+            /// When the last frame arrived. Before the first frame, this is the time at which the handshake finished.
             var lastReceivedAt: Instant
             /// When the oldest unanswered ping was sent. Any frame that arrives on this connection counts as an answer.
             var unansweredPingAt: Instant?
@@ -27,8 +27,8 @@ extension GossipMachine {
         var suspicion: Suspicion?
         /// When the member was last told that it has been declared dead.
         var deathReportSentAt: Instant?
-        /// The death report of a member that has returned from `dead`. The member may never have seen the report, so this peer keeps
-        /// resending it. Resending stops when the member raises its incarnation again.
+        /// Set if the member was declared dead and then returned. The member may never have seen this report of its death, so this peer
+        /// resends the report until the member raises its incarnation again.
         var deathReport: MemberUpdate?
         /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
@@ -40,7 +40,7 @@ extension GossipMachine {
         static let waitingMax = 4
     }
 
-    /// The state of a suspicion. Its deadline is computed from `startedAt` rather than stored, because confirmations shorten it.
+    /// The state of a suspicion. The deadline is computed from `startedAt` each time, because each confirmation moves the deadline earlier.
     struct Suspicion: Sendable {
         enum Phase: Sendable {
             /// The timeout is running, and the member may refute.
@@ -51,7 +51,7 @@ extension GossipMachine {
         var phase = Phase.running
         var incarnation: UInt32
         var startedAt: Instant
-        /// The origin tags of the peers that found the member unresponsive: the first accuser, then up to `confirmations` others.
+        /// The origin tags of the peers that found the member unresponsive. The first one started the suspicion, and the rest confirmed it.
         var accusers: [UInt32] = []
         /// The bounds of the timeout. Both are zero if the suspicion starts with the final challenges.
         var minTimeout = Duration.zero
@@ -64,7 +64,7 @@ extension GossipMachine {
         var deathReport: Member?
         /// A different peer that responded at the member's address. If the member stays silent, it is declared dead with cause `replaced`.
         var successor: PeerID?
-        /// The number of challenges sent while the timeout is running. A peer that only heard of the suspicion by gossip sends none.
+        /// The number of challenges sent during the `running` phase. It stays 0 if this peer only learned of the suspicion through gossip.
         var periodicChallenges = 0
         var finalChallenges = 0
 
@@ -126,13 +126,13 @@ extension GossipMachine {
     struct Seed: Sendable {
         var dialAt: Instant
         var backoff: Duration
-        /// The address's position in the dial order. It is a hash of this peer's ID and the address, so that peers that start together do
-        /// not all dial the same address first.
+        /// The address's position in the dial order. It is a hash of this peer's ID and the address, so each peer has a different order.
+        /// Otherwise, peers that start together would all dial the same address first.
         var rank: UInt64
         var isDialling = false
         /// Whether at least one dial to the address has finished.
         var isTried = false
-        /// The last peer that responded at this address. This identifies the address's member even if discovery returned a host name.
+        /// The last peer that responded at this address. It links the address to a member, even if discovery returned a host name.
         var lastResponder: PeerID?
         /// Whether the address belongs to a present member or to this peer. Derived from the table.
         var isKnown = false

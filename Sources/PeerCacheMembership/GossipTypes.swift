@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// Identifies a dialled or accepted connection for the lifetime of the process.
 ///
-/// The machine numbers its dials from 1, and the transport numbers accepted connections with ``GossipMachine/inbound(_:)``, which sets the
-/// top bit. The two counters are therefore independent, and the ID shows which side dialled.
+/// The machine numbers its dials from 1. The transport numbers accepted connections with ``GossipMachine/inbound(_:)``, which sets the top
+/// bit. The two kinds of ID therefore never collide, and the top bit shows which side dialled.
 package typealias ConnectionID = UInt64
 
 /// The reason why a handshake was rejected. The raw values are part of the wire format.
@@ -18,11 +18,11 @@ package enum ForeignReason: UInt8, Hashable, Sendable {
     case clock
     /// The process dialled itself.
     case isSelf
-    /// A setting on which all peers must agree differs.
+    /// The peers disagree on a setting that must be the same throughout the cluster.
     case settings
     /// The peer belongs to another region, which has its own cluster. Never sent on the wire.
     case region
-    /// A web server responded, so the port is probably the application's. Never sent on the wire.
+    /// A web server responded, so the port probably belongs to the application. Never sent on the wire.
     case http
     /// Only one side uses TLS. Never sent on the wire.
     case encryption
@@ -30,9 +30,9 @@ package enum ForeignReason: UInt8, Hashable, Sendable {
     case certificate
 }
 
-/// The reason given in the last frame of a connection that is closed deliberately. The raw values are part of the wire format.
+/// A peer that closes a connection deliberately sends this reason in its last frame. The raw values are part of the wire format.
 package enum Goodbye: UInt8, Hashable, Sendable {
-    /// The connection is not needed, or no longer receives anything.
+    /// The connection is not needed, or the sender no longer receives anything on it.
     case idle
     /// Both peers dialled, and only the connection opened by the peer with the lower ID is kept.
     case duplicate
@@ -42,7 +42,7 @@ package enum Goodbye: UInt8, Hashable, Sendable {
     case leaving
     /// The receiver violated the protocol.
     case protocolError
-    /// The two clocks are too far apart. Versions that do not know this value treat it as `idle`.
+    /// The two peers' clocks are too far apart. Older PeerCache versions do not know this value and treat it as `idle`.
     case clockSkew
 }
 
@@ -61,13 +61,13 @@ package enum MembershipEvent: Hashable, Sendable {
     case leaving(PeerID)
     case left(PeerID)
     case dead(PeerID, cause: DeathCause)
-    /// The table's digest changed. Emitted at most once per input. The code that rebuilds the placement does its own rate limiting.
+    /// The table's digest changed. Emitted at most once per input, so the receiver must limit how often it rebuilds the placement.
     case placementChanged(digest: UInt64)
     /// Other peers cannot reach this peer's advertised address. Emitted at most once per 10 minutes.
     case addressUnreachable(PeerAddress)
     /// Two members respond at one address, because of a proxy or a wrong record. Both remain members. Emitted at most once per 10 minutes.
     case addressConflict(PeerID, PeerID)
-    /// More than half of the peers that were members a minute ago are suspect or dead, so this peer may be partitioned from the cluster.
+    /// This peer may be cut off from the cluster, because over half of the members have become suspect or dead in the last minute.
     case isolated
     /// An address responds but does not belong to this cluster. Emitted at most once per 10 minutes for each address.
     case foreignPeer(PeerAddress, ForeignReason)
@@ -78,7 +78,7 @@ package enum MembershipEvent: Hashable, Sendable {
     case duplicateIdentity
     /// Gossip says that another process has this peer's ID or origin tag, or that this peer has left. Emitted at most once per 10 minutes.
     case duplicateSuspected
-    /// This peer was declared dead and has refuted it. Other peers owned its slots in the meantime, so its stored entries may be stale.
+    /// This peer was declared dead and has refuted the report. Other peers owned its slots meanwhile, so its stored entries may be stale.
     case selfRefuted
 }
 
@@ -122,7 +122,7 @@ extension GossipMachine {
         case observer(PeerID, GossipMessage, on: ConnectionID)
         /// The peer at this address has a skewed clock. The transport noticed this in a received frame or in an inbound handshake.
         case clockSkew(PeerAddress)
-        /// The result of ``Effect/resolve``, in any order and possibly with duplicates. An empty result keeps the previous addresses.
+        /// The result of ``Effect/resolve``, in any order and possibly with duplicates. If it is empty, the old addresses are kept.
         case discovered([PeerAddress], failed: Bool)
         /// A lookup failed because the name server reports that the DNS names do not exist, which may mean that no other peer has started.
         case nameUnknown
@@ -139,9 +139,9 @@ extension GossipMachine {
         case leave
         /// Finishes leaving by announcing `left` and closing every connection. The machine cannot be restarted.
         case stopped
-        /// Updates this peer's record. `nil` keeps a value. Values that cause a ``MemberRecord/problem`` are rejected with a trace.
+        /// Updates this peer's record. `nil` leaves a field unchanged. The update is rejected if it causes a ``MemberRecord/problem``.
         case update(metadata: [UInt8]?, weight: UInt16?)
-        /// Replaces the advertised address, which was only a guess when the peer started.
+        /// Replaces the advertised address. Used when the peer had to guess its address at startup.
         case advertise(PeerAddress)
         /// Compares member tables with this member, which has just responded `notOwner`. Limited to once per 200 ms for each member.
         case sync(with: PeerID)
@@ -149,9 +149,9 @@ extension GossipMachine {
         case connect(to: PeerID)
     }
 
-    /// The outcome of a dial or connection. Each dial reports exactly one outcome: `established`, `refused`, `foreign` or `timedOut`. Each
-    /// open connection ends with exactly one outcome, even if ``Effect/close(_:_:)`` closed it: `resetByPeer`, `closedByPeer` or
-    /// `timedOut`.
+    /// The outcome of a dial or connection. Each dial reports exactly one of `established`, `refused`, `foreign` and `timedOut`. When an
+    /// open connection ends, it reports exactly one of `resetByPeer`, `closedByPeer` and `timedOut`. This also applies to a connection that
+    /// was closed by ``Effect/close(_:_:)``.
     package enum ConnectionOutcome: Hashable, Sendable {
         /// A handshake in either direction succeeded. If the remote record has this peer's ID, another process is using that ID.
         case established(MemberRecord)
@@ -159,17 +159,17 @@ extension GossipMachine {
         case refused
         case foreign(ForeignReason)
         case resetByPeer
-        /// The remote peer closed the connection with this goodbye, or without a goodbye if `nil`. The transport also reports this case,
-        /// with `protocolError`, when the local peer closes the connection because of a protocol error.
+        /// The remote peer closed the connection. The value is its goodbye, or `nil` if it sent none. If the local peer closes a connection
+        /// because of a protocol error, the transport also reports `closedByPeer(.protocolError)`.
         case closedByPeer(Goodbye?)
-        /// The dial timeout or the TCP user timeout expired, there is no route, or a local error such as a lack of descriptors occurred.
+        /// The dial timeout or the TCP user timeout expired. Also reported for a missing route or a local error, such as `EMFILE`.
         case timedOut
     }
 
     /// An action for the transport to execute. Effects must be executed in order.
     package enum Effect: Hashable, Sendable {
-        /// Connect and complete the handshake within `limit`. Reaching another peer of this cluster instead of the peer in `expecting` is
-        /// not an error. In that case, report `established` with the record of the peer that responded.
+        /// Connect and complete the handshake within `limit`. A different peer of this cluster may respond instead of the one in
+        /// `expecting`. That is not an error, so report `established` with the record of the peer that responded.
         case dial(ConnectionID, PeerAddress, expecting: PeerID?, limit: Duration)
         /// Send a message, which may be lost, delayed or duplicated. If `on` is `nil`, use any open connection or the next one to open.
         case send(GossipMessage, to: PeerID, on: ConnectionID?)

@@ -3,7 +3,7 @@ package import PeerCacheCore
 /// A peer's description of itself, which is spread by handshakes and gossip. Only the peer itself issues new incarnations.
 package struct MemberRecord: Hashable, Sendable {
     package var id: PeerID
-    /// A counter that starts at 1. Only the peer itself increments it, to refute a suspicion or death, or to change its record.
+    /// A counter that starts at 1. Only the peer itself increments it, when it changes its record or refutes a suspicion or death report.
     package var incarnation: UInt32 = 1
     /// The address that other peers dial.
     package var address: PeerAddress
@@ -17,7 +17,7 @@ package struct MemberRecord: Hashable, Sendable {
     package var weight: UInt16 = 1
     /// Application-defined data. At most 512 bytes.
     package var metadata: [UInt8] = []
-    /// The range of supported protocol versions. Version 2 has the same frames as version 1, but also looks up secret keys by their hashes.
+    /// The range of supported protocol versions. Version 2 uses the same frames as version 1, but looks up secret keys by their hashes.
     package var versionLow: UInt16 = 1
     package var versionHigh = exactTagsVersion
     /// The first protocol version that looks up secret keys by their hashes.
@@ -63,8 +63,8 @@ package struct Member: Hashable, Sendable {
     package var status: MemberStatus
     /// The cause of death, which is set if and only if `status` is `dead`.
     package var cause: DeathCause?
-    /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. Gossip includes this time, so that all
-    /// peers purge the member at the same moment. They purge it 24 hours after its departure, rounded up to a full hour.
+    /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. The member is purged at the first full
+    /// hour that is 24 hours or more after this reading. The reading is gossiped, so that all peers purge the member at the same moment.
     package var since: UInt64
 
     package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {
@@ -76,7 +76,7 @@ package struct Member: Hashable, Sendable {
 }
 
 extension Collection<Member> {
-    /// The members, except any whose address now belongs to another live member, for example after a restart with a new ID. O(members).
+    /// The members that have not been replaced by another live member at the same address, as happens after a restart. O(members).
     package var withoutSuccessor: [Member] {
         var liveMemberByAddress: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
         for member in self where member.status == .alive { liveMemberByAddress[member.record.address] = member.record.id }

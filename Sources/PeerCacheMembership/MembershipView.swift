@@ -31,10 +31,10 @@ package struct MembershipView: Hashable, Sendable {
 
 extension Member {
     /// This member's contribution to ``MembershipView/digest``. It is the XXH3-64 hash of the ID (high word first), the incarnation and the
-    /// status, where the status is reduced to 0 for placed, 1 for leaving and 2 for departed.
+    /// status. The status is hashed as 0 for `alive` or `suspect`, 1 for `leaving`, and 2 for `left` or `dead`.
     package var digestPart: UInt64 { hash(seed: 0) }
 
-    /// This member's contribution to a second checksum. A full sync compares both checksums, which gives it a 128-bit hash.
+    /// This member's contribution to a second checksum. A full sync compares both checksums, which together form a 128-bit hash.
     package var secondDigestPart: UInt64 { hash(seed: 0x9E37_79B9_7F4A_7C15) }
 
     private func hash(seed: UInt64) -> UInt64 {

@@ -24,7 +24,7 @@ extension MemberRecord {
     package static let weightMax: UInt16 = 1_000
     package static let encodedBytesMax = 1_024
 
-    /// An upper bound of the encoded size. It allows 64 bytes for all numbers, tags and lengths, and adds the variable-length fields.
+    /// An upper bound on the encoded size: the variable-length fields plus 64 bytes for all numbers, field tags and lengths.
     package var encodedBytesBound: Int {
         64 + address.host.utf8.count + name.utf8.count + zone.utf8.count + region.utf8.count + metadata.count
     }

@@ -3,12 +3,12 @@ internal import PeerCacheCore
 /// Chooses each member's watchers, which are the peers that stay connected to the member and vote on whether it has crashed. A member is
 /// watched by its successors in ID order, so a join or a death changes the watchers of only a few members.
 enum WatchSets {
-    /// How far past a member in ID order to search for watchers on different hosts and in different zones.
+    /// The number of successors that are considered as watchers. It leaves room to choose watchers on different hosts and zones.
     static let window = 64
 
     /// Returns the indices of up to `count` watchers for `members[index]`, nearest first. `members` must be in ID order. O(window).
-    /// In a small cluster, all other members are watchers. Otherwise, at most half of the watchers share a host or zone, as long as the
-    /// next `window` members offer enough alternatives.
+    /// In a small cluster, all other members are watchers. In a larger one, at most half of the watchers are on any one host or in any one
+    /// zone. That limit is exceeded only if the next `window` members do not include enough other candidates.
     static func watchers(of index: Int, among members: [MemberRecord], count: Int) -> [Int] {
         let others = members.count - 1
         guard others > count else { return (1..<max(1, members.count)).map { (index + $0) % members.count } }
@@ -29,7 +29,7 @@ enum WatchSets {
 extension GossipMachine {
     private var placedRecords: [MemberRecord] { members.values.compactMap { $0.status.isPlaced ? $0.record : nil } }
 
-    /// Returns the members that may vote on the crash of `peer`, which does not have to be placed. O(members).
+    /// Returns the members that may vote on whether `peer` has crashed. `peer` itself need not be part of the placement. O(members).
     func watchers(of peer: PeerID) -> [PeerID] {
         guard let subject = members[peer] else { return [] }
         var records = placedRecords
@@ -38,7 +38,7 @@ extension GossipMachine {
         return WatchSets.watchers(of: index, among: records, count: configuration.watchers).map { records[$0].id }
     }
 
-    /// Returns the members that this peer watches. Only its nearest predecessors in ID order need to be checked. O(members).
+    /// Returns the members that this peer watches. Only the `window` members before this peer in ID order are candidates. O(members).
     func watchedByMe() -> [PeerID] {
         let records = placedRecords
         guard let ownIndex = records.firstIndex(where: { $0.id >= me.id }), records[ownIndex].id == me.id else { return [] }

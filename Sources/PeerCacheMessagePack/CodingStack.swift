@@ -2,9 +2,9 @@ internal import CThreadStack
 
 /// Gives the JSON and MessagePack codecs enough stack for deeply nested values.
 ///
-/// `Codable` recurses once per level. Threads have 8 MiB of stack with glibc, but only 512 KiB on macOS and 128 KiB with musl, which is too
-/// little for ``Nesting/containersMax`` levels. The limit must be the same on every platform, because peers decode each other's values. So a
-/// value that is too deep for the current thread is encoded or decoded on a temporary thread with a large stack.
+/// `Codable` recurses once per level. Threads have 8 MiB of stack with glibc, but only 512 KiB on macOS and 128 KiB with musl. The smaller
+/// stacks cannot hold ``Nesting/containersMax`` levels. Every platform needs the same depth limit, because peers decode each other's
+/// values. So if a value is too deep for the current thread, it is encoded or decoded on a temporary thread with a large stack.
 package enum CodingStack {
     /// The stack that is reserved for each level. This includes a margin for the caller's frames and for large `Codable` types.
     private static let bytesPerLevel = 8 * 1024
@@ -12,13 +12,13 @@ package enum CodingStack {
     /// The stack size to assume if the system does not report one.
     private static let smallestStackBytes = 128 * 1024
 
-    /// The number of levels that fit on the current thread's stack, or nil if every permitted value fits.
+    /// The number of levels that fit on the current thread's stack, or nil if the stack can hold the maximum permitted depth.
     private static var levelsMax: Int? {
         let levels = max(peercache_stack_bytes(), smallestStackBytes) / bytesPerLevel
         return levels < Nesting.containersMax ? levels : nil
     }
 
-    /// Calls `encode` on a stack that is large enough for the value. Its argument says whether the depth has already been checked.
+    /// Calls `encode` on a stack that is large enough for the value. `encode` is told whether the value's depth has already been checked.
     package static func encoding<Output>(_ value: some Encodable, _ encode: (_ isDepthChecked: Bool) throws -> Output) throws -> Output {
         guard let levelsMax else { return try encode(false) }
         do { try Nesting.check(value, containersMax: levelsMax) } catch is NestedTooDeep {

@@ -66,8 +66,8 @@ final class MessagePackBuffer {
     }
 }
 
-/// The ten integer types that `Codable` containers require a method for. With this protocol, one generic method satisfies all ten
-/// requirements. The 128-bit types are left out, because MessagePack cannot represent them.
+/// `Codable` containers must have a method for each of ten integer types. This protocol lets one generic method satisfy all ten
+/// requirements. The 128-bit types do not conform, because MessagePack cannot represent them.
 protocol MessagePackInteger: FixedWidthInteger, Codable {}
 
 extension Int: MessagePackInteger {}

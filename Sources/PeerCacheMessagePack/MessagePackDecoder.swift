@@ -75,7 +75,7 @@ final class MessagePackDecoder: Decoder {
         return try Value(from: self)
     }
 
-    /// Returns the bytes of a binary item, or nil for any other item, such as bytes encoded as an array of numbers.
+    /// Returns the bytes of a binary item. Returns nil for any other item, including an array of numbers that represent bytes.
     private func binary() throws -> ArraySlice<UInt8>? {
         if case .binary(let range) = try item().item { source.binary(range) } else { nil }
     }
@@ -135,7 +135,7 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
 
 /// An index of a map's keys and the offsets of their values.
 private struct MessagePackEntries {
-    /// Maps with at least this many keys use a hash table. Otherwise a sender could make decoding slow by sending a huge map.
+    /// Maps with at least this many keys use a hash table. With a linear search, a sender could slow down decoding by sending a huge map.
     private static let hashingThreshold = 24
 
     private(set) var all: [(name: Range<Int>, value: Int)] = []

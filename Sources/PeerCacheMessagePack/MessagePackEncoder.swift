@@ -5,7 +5,7 @@ internal import Foundation
 #endif
 
 /// Encodes one value, using a child encoder for each nested value. Children share one buffer, because each finishes before the next starts.
-/// Explicitly nested containers can be open at the same time, so they use separate buffers that are spliced in at the end.
+/// Containers created by `nestedContainer` can be open at the same time, so each has its own buffer, which is spliced in at the end.
 final class MessagePackEncoder: Encoder {
     private enum Kind { case none, single, array, map }
 
@@ -18,7 +18,7 @@ final class MessagePackEncoder: Encoder {
     private(set) var count = 0
     private var isMixed = false
     private var exceededDepth = false
-    /// The explicitly nested containers, and the offsets at which they are spliced into the buffer.
+    /// The containers created by `nestedContainer`, and the offsets at which they are spliced into the buffer.
     private var nestedContainers: [(offset: Int, encoder: MessagePackEncoder)] = []
 
     private init(_ buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?) {
@@ -64,7 +64,7 @@ final class MessagePackEncoder: Encoder {
     private static func write<Value: Encodable>(
         _ value: Value, to buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?
     ) throws {
-        // Special-case the types whose `Codable` conformance would write one number per byte or a nested structure.
+        // Write these types directly. Their `Codable` conformances would write one number per byte, or a nested structure for `URL`.
         if Value.self == Data.self, let data = value as? Data { return buffer.write(binary: data) }
         if Value.self == [UInt8].self, let bytes = value as? [UInt8] { return buffer.write(binary: bytes) }
         if Value.self == URL.self, let url = value as? URL { return buffer.write(url.absoluteString) }
@@ -148,7 +148,7 @@ private struct MessagePackMap<Key: CodingKey>: KeyedEncodingContainerProtocol {
     func superEncoder(forKey key: Key) -> any Encoder { encoder.addNestedContainer(key) }
 }
 
-/// Appends values without keys. It also serves as the single-value container, for which the encoder writes no array header.
+/// The container for arrays. It also serves as the single-value container, in which case the encoder writes no array header.
 private struct MessagePackArray: UnkeyedEncodingContainer, SingleValueEncodingContainer {
     let encoder: MessagePackEncoder
     var codingPath: [any CodingKey] { encoder.codingPath }

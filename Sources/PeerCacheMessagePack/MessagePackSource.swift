@@ -28,7 +28,7 @@ final class MessagePackSource {
         repeat {
             let (item, next) = try item(at: offset)
             let elements = item.elements
-            // Every element takes at least one byte.
+            // Every element takes at least one byte, so a container cannot have more elements than there are bytes left.
             guard elements <= bytes.count - next, open.count <= Nesting.containersMax else { throw Malformed(offset: offset) }
             if elements > 0 {
                 open.append((containers.count, elements))
@@ -46,7 +46,7 @@ final class MessagePackSource {
         guard offset == bytes.count else { throw Malformed(offset: offset) }
     }
 
-    /// Returns the item at an offset and the offset of the next item, which for an array or a map is its first element.
+    /// Returns the item at `offset`, and the offset of the next item. After an array or map header, the next item is the first element.
     func item(at offset: Int) throws -> (item: Item, next: Int) {
         guard offset < bytes.count else { throw Malformed(offset: offset) }
         let tag = bytes[offset], next = offset + 1

@@ -8,8 +8,8 @@ internal import Foundation
 /// enforce the same limit, so that they neither overflow the stack nor write a value that cannot be decoded.
 package struct Nesting {
     package static let containersMax = 511
-    /// How many nested `encode` calls are allowed per array or map. Wrapper types need this limit, because they use stack space without
-    /// opening a container.
+    /// The limit on nested `encode` calls is this multiple of the container limit. It is needed because a wrapper type uses stack space
+    /// without opening a container.
     private static let levelsPerContainer = 4
 
     private let limit: Int
@@ -34,7 +34,7 @@ package struct Nesting {
     }
 }
 
-/// The error for a value that is nested too deeply. It omits the value, because describing it could need more stack than encoding it.
+/// The error for a value that is nested too deeply. It does not include the value, because printing the value could overflow the stack.
 struct NestedTooDeep: Error, CustomStringConvertible {
     var description: String { "The value has more than \(Nesting.containersMax) levels of nested arrays and objects." }
 }
@@ -65,7 +65,7 @@ private struct NestingEncoder: Encoder {
             || type == Int16.self || type == Int8.self
     }
 
-    // The containers implement the 128-bit integer methods explicitly, because the default implementations throw.
+    // The containers below implement the methods for 128-bit integers, because the default implementations throw.
 
     private struct Keys<Key: CodingKey>: KeyedEncodingContainerProtocol {
         let inside: NestingEncoder

@@ -4,16 +4,16 @@ package import Synchronization
 /// Epoch-based reclamation (Fraser, "Practical lock-freedom", 2004), which lets threads read the near cache without locks or reference
 /// counting while writers remove entries.
 ///
-/// A reader writes the current epoch into its thread's cache line, reads, and then clears the line. A writer tags each entry that it
-/// unlinks with the current epoch, and destroys the entry once every active reader has a later epoch.
+/// Each thread has a slot. A reader stores the current epoch in its slot, reads the entry, and then clears the slot. A writer that unlinks
+/// an entry notes the current epoch. The entry is destroyed when all active readers are in a later epoch.
 package struct NearReaders {
     package typealias ReaderSlot = UnsafeMutablePointer<Atomic<UInt64>>
 
     private static let slotCount = 128
-    /// Each reader gets two cache lines, because CPUs prefetch them in pairs.
+    /// Each slot takes up two cache lines, because CPUs prefetch cache lines in pairs.
     private static let slotBytes = 128
 
-    /// The memory of one cache line per reader, followed by a line that holds the current epoch.
+    /// Points to the readers' slots. One more slot follows them and holds the current epoch.
     private let base: UnsafeMutableRawPointer
 
     init() {
@@ -32,13 +32,13 @@ package struct NearReaders {
 
     /// Begins a read. Every entry that this thread can reach stays alive until the thread calls ``leave(_:)``. In between, the thread must
     /// not suspend or run user code, except to copy a value.
-    /// - Returns: `nil` if another thread is using this thread's cache line. The caller must then take a lock instead.
+    /// - Returns: `nil` if another thread shares this thread's slot and is using it. The caller must then take a lock instead.
     @inline(__always)
     package func enter() -> ReaderSlot? {
         let line = slot(Int(truncatingIfNeeded: peercache_thread_number()) & (Self.slotCount &- 1))
         let seen = epoch.pointee.load(ordering: .acquiring)
-        // This pairs with the fence in `advance`. Either the writer sees that this reader is active, or this reader sees the table without
-        // the entries that the writer has unlinked.
+        // This pairs with the fence in `advance`. Either the writer sees that this reader is active, or this reader sees that the writer's
+        // entries have been unlinked.
         guard line.pointee.compareExchange(expected: 0, desired: seen, ordering: .sequentiallyConsistent).exchanged else { return nil }
         #if !arch(x86_64)
         atomicMemoryFence(ordering: .sequentiallyConsistent)  // On other architectures, the exchange alone may not order later loads.
@@ -46,8 +46,8 @@ package struct NearReaders {
         return line
     }
 
-    /// Ends a read. The fence stops the optimiser from delaying the caller's retain of the value until after the read has ended. By then, a
-    /// writer may have freed the value. A releasing store alone does not prevent that reordering.
+    /// Ends a read. The caller retains the value during the read. Without the fence, the optimiser could move that retain past the end of
+    /// the read, when a writer may already have freed the value. A releasing store alone does not prevent this reordering.
     @inline(__always)
     package func leave(_ line: ReaderSlot) {
         atomicMemoryFence(ordering: .releasing)
@@ -61,7 +61,7 @@ package struct NearReaders {
     func advance() -> UInt64 {
         var oldest = epoch.pointee.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
         atomicMemoryFence(ordering: .sequentiallyConsistent)
-        // Thread n uses line n modulo `slotCount`, so with few threads most lines have never been used and can be skipped.
+        // Thread n uses slot n modulo `slotCount`. Slots beyond the number of threads have never been used, so they are skipped.
         for number in 0..<min(Self.slotCount, Int(peercache_thread_count()) + 1) {
             let seen = slot(number).pointee.load(ordering: .acquiring)
             if seen != 0 { oldest = min(oldest, seen) }

@@ -13,7 +13,7 @@ internal import Musl
 /// be moved by copying words. Code that removes a record from a shard must call `destroy()` to release the object and free the key.
 struct NearRecord {
     static let wordCount = 8
-    /// Keys up to this length are stored inline. For a longer key, word 6 holds the address of a copy.
+    /// Keys up to this length are stored inline. A longer key is copied to the heap, and word 6 holds its address.
     static let inlineKeyBytesMax = 20
     static let keyBytesMax = Int(UInt16.max)
     /// The latest possible expiry, which is about 9,000 years in milliseconds.
@@ -62,7 +62,7 @@ struct NearRecord {
     /// The entry's cost in bytes: `encodedBytes + key.count` + ``NearStore/overheadBytes``.
     var cost: Int { Int(words[4] >> 32) }
     var cache: UInt16 { UInt16(truncatingIfNeeded: words[5]) }
-    /// The lower half of the hash, which the index stores. The upper half selects the shard and the watermark.
+    /// The lower half of the key's hash, which is stored in the table's index. The upper half selects the shard and the watermark.
     var tag: UInt32 { UInt32(truncatingIfNeeded: words[0]) }
 
     /// Releases the object, which may run user code in its `deinit`, and frees the key if it is not inline.
@@ -92,7 +92,7 @@ struct NearRecord {
                 for index in 0..<count { words.1 |= UInt64(key[index]) << UInt64(8 &* index) }
                 return
             }
-            // The last partial word is loaded backwards from the key's end, to avoid reading past it.
+            // To avoid reading past the key's end, a partial word is read by loading the key's last 8 bytes and shifting them.
             words.1 = Self.word(key, at: 0)
             if count > 16 {
                 words.2 = Self.word(key, at: 8)

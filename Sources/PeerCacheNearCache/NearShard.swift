@@ -1,14 +1,14 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// One shard of the near cache. The data that readers access is in separate cache lines from the lock and the writer's state.
+/// One shard of the near cache. The fields that readers use do not share a cache line with the lock or the writer's state.
 ///
 /// Reads use a sequence lock (Boehm, "Can seqlocks get along with programming language memory models?", 2012). A writer makes the sequence
-/// odd, changes the table, and makes it even again. A reader retries if the sequence changed during its lookup.
+/// odd, changes the table, and makes the sequence even again. A reader retries if the sequence changed during its lookup.
 struct NearShard {
     private static let stateOffset = 128 + (MemoryLayout<NearLock.Storage>.size + 15) & ~15
     static let stride = (stateOffset + MemoryLayout<State>.size + 127) & ~127
-    /// CLOCK eviction spares at most this many recently hit records in one search, so that an insertion does not scan the whole shard.
+    /// One eviction gives at most this many recently read records a second chance, so that an insertion does not scan the whole shard.
     private static let secondChancesMax = 64
     /// Eviction skips records that are used more often than the new key. After this many skips, the new entry is rejected.
     private static let skippedVictimsMax = 8
@@ -143,8 +143,8 @@ struct NearShard {
 
     enum Eviction { case evicted, empty, notAdmitted }
 
-    /// Evicts one record with the CLOCK algorithm. A record is skipped if it was hit since the hand last passed it, or if it is used more
-    /// often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
+    /// Evicts one record with the CLOCK algorithm. A record is skipped if it has been read since the clock hand last passed it. It is also
+    /// skipped if it is used more often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
     func evict(forFrequency frequency: UInt8, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Eviction {
         guard count > 0 else { return .empty }
         var chances = 0, skippedVictims = 0
@@ -219,7 +219,7 @@ struct NearShard {
         out.tables.append(old)
         withWriteSection {
             table = larger
-            // Iterate backwards, so that the last record already has an index slot when it is moved into a gap.
+            // Iterate backwards, because `fillGap` moves the last record and needs that record to be in the index already.
             for position in (0..<count).reversed() where !table.place(record(position).tag, position: position) {
                 out.records.append(record(position))
                 fillGap(position)

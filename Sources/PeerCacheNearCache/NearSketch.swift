@@ -1,7 +1,7 @@
 /// Estimates how often each key was used recently, for admission to the near cache (TinyLFU: Einziger, Friedman and Manes, 2017).
 ///
-/// This count-min sketch has sixteen 4-bit counters for each record that fits the shard's table. A use increments four counters, which
-/// saturate at 15. After ten uses per record, all counters are halved, so that old popularity fades. The shard must deallocate the sketch.
+/// This count-min sketch has sixteen 4-bit counters per record of table capacity. Each use of a key increments four counters, up to 15.
+/// When the uses reach ten times the capacity, all counters are halved, so that old popularity fades. The shard deallocates the sketch.
 struct NearSketch {
     private var words = Self.allocate(NearTable.slotsMin / 2)
     private var additions = 0
@@ -18,7 +18,7 @@ struct NearSketch {
     mutating func grow(toRecords records: Int) {
         guard records > words.count else { return }
         let larger = Self.allocate(records)
-        // Each new word starts with the counts of the word that it was split from.
+        // Fill the larger array with repeated copies of the old one, so that every key keeps its counts.
         for index in 0..<records { larger[index] = words[index & (words.count - 1)] }
         words.deallocate()
         words = larger
@@ -36,7 +36,7 @@ struct NearSketch {
         for index in words.indices { words[index] = words[index] >> 1 & 0x7777_7777_7777_7777 }
     }
 
-    /// Estimates a key's recent uses, up to 15. The estimate may be too high, but it misses no use made after the counters were halved.
+    /// Estimates a key's recent uses, up to 15. The estimate may be too high. It includes every use since the counters were last halved.
     func estimate(_ hash: UInt64) -> UInt8 {
         var mixed = Self.mixed(hash), lowest: UInt64 = 15
         for _ in 0..<4 {

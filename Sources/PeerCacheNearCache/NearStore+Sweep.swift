@@ -6,7 +6,7 @@ extension NearStore {
 
     /// Examines the next `entriesMax` entries, and drops the expired, stale and cleared ones. Returns the number of dropped entries.
     ///
-    /// Each call resumes where the previous call stopped. An entry is missed only if a removal moves it to a position already examined.
+    /// Each call resumes where the previous one stopped. The sweep misses an entry only if a removal moves the entry behind the cursor.
     /// - Parameter nowMilliseconds: The time on the monotonic clock.
     /// - Complexity: O(`entriesMax`). The lock is released after at most 256 entries.
     @discardableResult
@@ -61,6 +61,6 @@ extension NearStore {
         removeAll()
     }
 
-    /// The current entry count and cost. The two are not read atomically together.
+    /// The current entry count and cost. They are read separately, so they may not match exactly.
     package var usage: Usage { Usage(entries: entries.load(ordering: .relaxed), cost: cost.load(ordering: .relaxed)) }
 }

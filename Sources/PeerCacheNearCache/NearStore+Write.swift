@@ -5,11 +5,11 @@ extension NearStore {
     /// The result of an insertion.
     package enum Insertion: Sendable, Hashable {
         case stored
-        /// The value may be stale, so the store is unchanged. Either the key has a newer entry, or the value is older than an invalidation
-        /// in its hash range or a clear of its cache.
+        /// The value may be stale, so the store is unchanged. This happens if the key has a newer entry, or if the cache was cleared after
+        /// the value was written. It also happens if a key in the same hash range has a newer invalidation.
         case superseded
-        /// The value is too large, has expired, was not admitted, or found no room. Other entries may already have been evicted. The key's
-        /// previous entry is removed anyway, because it is now stale.
+        /// The value was too large, had expired, was not admitted, or did not fit. The key's previous entry is still removed, because it is
+        /// now stale. Other entries may have been evicted too.
         case notStored
     }
 
@@ -31,12 +31,12 @@ extension NearStore {
     ///   - encodedBytes: The size of the encoded value. The entry's cost is `encodedBytes + key.count` + ``overheadBytes``.
     ///   - expires: The expiry on the same clock as `nowMilliseconds`, or `UInt64.max` for none.
     ///   - nowMilliseconds: The time on the monotonic clock.
-    ///   - token: The result of calling ``token(hash:cache:)`` before the value was requested. A value older than its hash range's
-    ///     watermark is normally rejected. It is accepted if the token shows that no key in the range was invalidated during the request.
-    ///     Otherwise, past invalidations of other keys would keep a rarely written key out of the store forever. A value is always rejected
-    ///     if its slot was marked as possibly stale during the request.
-    ///   - isWrite: Whether this process wrote the value. Written values are always admitted. A value that was read is admitted only if its
-    ///     key is used at least as often as the entry it would evict, so that a scan of cold keys does not flush the store.
+    ///   - token: The result of calling ``token(hash:cache:)`` before the value was requested. If no key in the same hash range has been
+    ///     invalidated since that call, the value may be older than the range's watermark. Without this exception, old invalidations of
+    ///     other keys would keep a rarely written key out of the store forever. If the key's slot has been marked as possibly stale since
+    ///     that call, the value is always rejected.
+    ///   - isWrite: Whether this process wrote the value. Written values are always admitted. Other values are admitted only if their key
+    ///     is used at least as often as the entry that would be evicted. This keeps a scan of cold keys from flushing the store.
     /// - Complexity: O(1) plus the evictions. The lock is released after at most 64 evictions. This method allocates.
     package func insert(
         _ object: AnyObject, hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, encodedBytes: Int, stamp: Stamp, expires: UInt64,
@@ -120,7 +120,7 @@ extension NearStore {
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
     ///
-    /// A watermark covers 1/4,096 of all key hashes, so it may also reject later inserts of other keys. It never drops their entries.
+    /// Many keys share each of the 4,096 watermarks, so later inserts of other keys may be rejected too. Their existing entries are kept.
     /// - Returns: Whether an entry was dropped.
     @discardableResult
     package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp) -> Bool {
@@ -136,7 +136,7 @@ extension NearStore {
         return !out.isEmpty
     }
 
-    /// Like ``invalidate(hash:cache:key:upTo:)`` for any key with this hash, because invalidations from other peers omit the key.
+    /// Like ``invalidate(hash:cache:key:upTo:)``, but for all keys with this hash. Invalidations from other peers carry only the hash.
     /// - Returns: The number of dropped entries, which is rarely more than one.
     @discardableResult
     package func invalidate(hash: UInt64, upTo stamp: Stamp) -> Int {
@@ -220,8 +220,8 @@ extension NearStore {
 // MARK: Reclamation
 
 extension NearStore {
-    /// Limits the memory of removed entries, which cannot be freed while a reader may still see them. While their total cost exceeds
-    /// `costMax / retiredCostDivisor`, a writer yields the CPU to let the readers finish. The writer yields at most this many times.
+    /// Removed entries cannot be freed while a reader may still see them. If their total cost exceeds `costMax / retiredCostDivisor`, a
+    /// writer yields the CPU so that the readers can finish. The writer yields at most this many times.
     private static let waitsMax = 32
     private static let retiredCostDivisor = 16
 

@@ -5,14 +5,14 @@
 package import PeerCacheCore
 internal import Synchronization
 
-/// The near cache of a process. It stores decoded objects for the keys that the process uses, whichever peer owns them.
+/// The near cache of a process. It stores decoded objects for the keys that the process uses, regardless of which peer owns the keys.
 ///
 /// The store is thread-safe and type-erased, and it reads no clock. A hit takes no lock and does no reference counting. Removed objects are
 /// released outside the locks, because their `deinit` is user code that may call the store.
 ///
 /// The owner of a key decides which value is current. This store only ensures that a delayed response cannot restore an invalidated value.
-/// Each slot has a counter called its *epoch*. Each entry records the epoch in which its value was requested, and is valid only during that
-/// epoch. If the process may have missed an invalidation, it increments the epoch, which turns all entries of the slot into misses.
+/// Each slot has a counter called its *epoch*. An entry is valid only while the epoch is the same as when the value was requested. If the
+/// process may have missed an invalidation, it increments the epoch, which turns all entries of the slot into misses.
 package final class NearStore: @unchecked Sendable {  // All state is atomic or protected by a lock.
     /// The bytes charged per entry for its record, index slot, reference bit and sketch counters. The key's allocation and the object's
     /// header are not charged separately, because the encoded size is only an estimate of the object's size anyway.
@@ -43,15 +43,15 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     let shardBits: Int
     private let base: UnsafeMutableRawPointer
-    /// For each cache, the clock reading up to which the cache has been cleared. An entry is a miss if its stamp is not above that reading.
+    /// The clock reading of each cache's latest clear. An entry whose stamp is at or below that reading counts as a miss.
     let clearWatermarks: UnsafeMutablePointer<Atomic<UInt64>>
-    /// The epochs of all slots and caches. Incrementing an epoch invalidates all entries of that slot or cache. An entry records the sum of
-    /// its slot's and its cache's epochs, and is a miss if the sum has changed. The sum wraps around after 65,536 increments, but a sweep
-    /// removes the entry before then.
+    /// The epochs of all slots and caches. Incrementing an epoch invalidates all entries of that slot or cache. An entry stores its slot's
+    /// epoch plus its cache's epoch, and is a miss if that sum has changed. The sum repeats after 65,536 increments, but a sweep removes
+    /// the stale entry before it could become valid again.
     private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     package let readers = NearReaders()
-    /// The unlinked entries that a reader may still see, with the reclamation epoch in which they were unlinked.
+    /// The unlinked entries that a reader may still see, each with the ``NearReaders`` epoch in which it was unlinked.
     let retired = Lock<[(epoch: UInt64, retired: NearRetired)]>([])
     let retiredCost = Atomic<Int>(0)
     let isRetiredEmpty = Atomic<Bool>(true)
@@ -98,16 +98,16 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         /// The expiry in milliseconds on the monotonic clock.
         package let expires: UInt64
         package let clock: UInt64
-        /// The cache line that marks this read as active, or `nil` if the lookup took the lock and retained the object instead.
+        /// The ``NearReaders`` slot that marks this read as active, or `nil` if the lookup took the lock and retained the object.
         package let readerSlot: NearReaders.ReaderSlot?
     }
 
     /// Finds a key's entry and keeps its object alive until ``leave(_:readerSlot:)``. Returns `nil` if the key has no valid entry.
     /// - Parameters:
-    ///   - hash: The key's hash under its cache's secret.
+    ///   - hash: The key's hash, computed with the cache's secret.
     ///   - cache: The cache index. Equal keys in different caches are separate entries.
     ///   - nowMilliseconds: The time on the monotonic clock.
-    /// - Complexity: O(1), with at most 64 probes and no allocation. It falls back to the lock if writers interrupt three attempts.
+    /// - Complexity: O(1), with at most 64 probes and no allocation. If writers interrupt the lookup three times, it takes the lock.
     @inline(__always)
     package func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> Hit? {
         guard let line = readers.enter() else { return enterWithLock(hash, cache, key, nowMilliseconds) }
@@ -122,7 +122,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
                     readers.leave(line)
                     return nil
                 }
-                // Load first, because a store on every hit would invalidate the cache line for all other readers.
+                // Write the bit only if it is clear. A write on every hit would invalidate the CPU cache line for all other readers.
                 if referenceBit.pointee.load(ordering: .relaxed) == 0 { referenceBit.pointee.store(1, ordering: .relaxed) }
                 return Hit(object: object, expires: expires, clock: clock, readerSlot: line)
             case .missing:
@@ -152,7 +152,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     }
 
     /// Takes over the caller's reference to an object, and releases the object when no reader in ``readers`` can see it any more. Other
-    /// types use this method to offer lock-free reads of objects that are not in the store.
+    /// types call this method for their own objects, so that they can offer lock-free reads too.
     package func retire(object: Unmanaged<AnyObject>) { retire(NearRetired(objects: [object])) }
 
     /// Returns a key's object, or `nil` if it has no valid entry. This retains the object, so it is not meant for hot paths.
@@ -179,8 +179,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         return UInt64(epochs[Slot(hash: hash).index].load(ordering: .relaxed) &+ cacheEpoch)
     }
 
-    /// Turns all entries of these slots into misses, in O(slots), and rejects the responses that are still in flight. The entries keep
-    /// their memory until they are swept or evicted.
+    /// Turns all entries of these slots into misses, in O(slots). Responses that are still in flight for these slots will not be stored.
+    /// The entries keep their memory until they are swept or evicted.
     package func markPossiblyStale(_ slots: some Sequence<Slot>) {
         for slot in slots { epochs[slot.index].wrappingAdd(1, ordering: .releasing) }
     }
@@ -192,14 +192,14 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     // MARK: Cache watermarks
 
-    /// Returns the clock up to which a cache was cleared. A stamp with an equal clock counts as cleared, which at worst causes a miss.
+    /// Returns the clock reading of a cache's latest clear. A stamp with the same reading counts as cleared, which at worst causes a miss.
     @inline(__always)
     func clearWatermark(_ cache: UInt16) -> UInt64 {
         Int(cache) < Self.cachesMax ? clearWatermarks[Int(cache)].load(ordering: .relaxed) : .max
     }
 
-    /// Clears a cache in O(1). Entries at or below `stamp` become misses, and inserts at or below it are rejected. The entries keep their
-    /// memory until they are swept or evicted. The watermark never decreases.
+    /// Clears a cache in O(1). Values whose stamps are at or below `stamp` become misses and can no longer be inserted. The entries keep
+    /// their memory until they are swept or evicted. The watermark never decreases.
     package func raiseClearWatermark(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
         // `Atomic.max` is not used because it compares as signed, so it would ignore a clock whose top bit is set.
@@ -217,11 +217,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     @inline(__always)
     func shard(at index: Int) -> NearShard { NearShard(at: base + index &* NearShard.stride) }
 
-    /// Returns a key's shard. The top bits of the hash select the shard and the watermark, and the index uses the lower half.
+    /// Returns a key's shard, which is selected by the top bits of the hash. The shard's table uses the lower half of the hash.
     @inline(__always)
     func shard(of hash: UInt64) -> NearShard { shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits)))) }
 
-    /// Returns the index of a key's watermark within its shard. Of the hash's top 12 bits, the index uses those that do not pick the shard.
+    /// Returns the index of a key's watermark within its shard. The index is the hash's top 12 bits without the bits that select the shard.
     func watermarkIndex(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 52) & (Self.watermarkCount >> shardBits - 1) }
 }
 

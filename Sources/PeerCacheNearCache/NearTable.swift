@@ -50,8 +50,8 @@ struct NearTable {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4))).assumingMemoryBound(to: Atomic<UInt64>.self)
     }
 
-    /// The reference bits of CLOCK. A hit sets a bit, and the eviction scan clears it. The bits are outside the records, because readers
-    /// write the bits. If a reader sets a bit while a writer moves the record, the hit may be lost or credited to another record.
+    /// The reference bits for CLOCK eviction. A hit sets a bit, and the eviction scan clears it. Readers write these bits, so they are kept
+    /// outside the records. If a reader sets a bit while a writer moves the record, the hit may be lost or credited to another record.
     @inline(__always)
     var referenceBits: UnsafeMutablePointer<Atomic<UInt8>> {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 8))).assumingMemoryBound(to: Atomic<UInt8>.self)
@@ -73,7 +73,7 @@ struct NearTable {
         case interrupted
     }
 
-    /// - Parameter isUnchanged: Returns whether no writer has changed the table since the lookup began. Under the lock, it returns `true`.
+    /// - Parameter isUnchanged: Returns whether the table is unchanged since the lookup began. Always `true` if the caller holds the lock.
     @inline(__always)
     func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUnchanged: () -> Bool) -> LookupResult {
         let tag = hash & 0xFFFF_FFFF, mask = mask, slots = slots
@@ -90,7 +90,7 @@ struct NearTable {
                     let object = words[1].load(ordering: .relaxed), lifetime = words[2].load(ordering: .relaxed),
                         clock = words[3].load(ordering: .relaxed)
                     let tail = (words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed))
-                    // Validate the read before dereferencing the key's address.
+                    // Check that no writer interfered before following the pointer to the key.
                     guard isUnchanged() else { return .interrupted }
                     if packedKey.isEqual(tail) {
                         return .found(
@@ -145,7 +145,7 @@ struct NearTable {
         }
     }
 
-    /// Makes room in a full probe sequence by giving its last slot to `tag`. Returns the position of the record that must be overwritten.
+    /// Reassigns the last slot of a full probe sequence to `tag`. Returns the position of that slot's record, which the caller overwrites.
     func displace(_ tag: UInt32) -> Int {
         let at = (Int(tag) + Self.probesMax - 1) & mask
         let position = Int(slots[at].load(ordering: .relaxed) & 0xFFFF_FFFF) - 1

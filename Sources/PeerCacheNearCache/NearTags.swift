@@ -2,9 +2,8 @@ package import PeerCacheCore
 package import PeerCacheStore
 internal import Synchronization
 
-/// The tags of a near-cache entry. Each hit checks the tags against the peer's ``TagRemovalLog``, so removing a tag does not require a
-/// search for the entries that have it. The result is cached until the log changes, so only the first hit after a removal takes the log's
-/// lock.
+/// The tags of a near-cache entry. Removing a tag does not search for the entries that have it. Instead, each hit checks the entry's tags
+/// against the peer's ``TagRemovalLog``. The result is cached until the log changes, so only the first hit after a removal takes a lock.
 package final class NearTags: Sendable {
     private let tags: ValueTags
     private let cache: CacheIndex

@@ -30,14 +30,15 @@ package struct CallerJournal: Sendable {
         self.bytesMax = bytesMax
     }
 
-    /// Whether a cache needs the journal. If a write can return before all replicas have it, a replica that missed it may become the owner.
+    /// Whether a cache needs the journal. It does if writes can return before all replicas have them, because a replica that missed a write
+    /// may become the owner.
     package static func isNeeded(ackedBy: Int, copies: Int) -> Bool { ackedBy < copies }
 
-    /// Whether the caller can forget a replayed entry after the owner acknowledges it. A member without an ownership lease cannot, because
-    /// both the member and the owner may be cut off from the majority. Such a member must replay the entry to the next owner too.
+    /// Whether the caller can forget a replayed entry after the owner acknowledges it. If the caller is a member without an ownership
+    /// lease, it and the owner may both be cut off from the majority. The caller must then replay the entry to the next owner too.
     package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool { isObserver || holdsLease }
 
-    /// Returns the owners that have entries, in ID order and wrapping around. The order starts after `last`, or at the lowest ID.
+    /// Returns the owners that have entries, in ID order. If `last` is given, the list starts after that ID and wraps around.
     package func owners(after last: PeerID?) -> [PeerID] {
         let owners = byOwner.keys.sorted()
         guard let last, let first = owners.firstIndex(where: { $0 > last }) else { return owners }
@@ -59,8 +60,8 @@ package struct CallerJournal: Sendable {
         for entry in entries where entry.stamp.clock > clock { _ = record(entry, at: owner) }
     }
 
-    /// Removes and returns the entries to replay, which are normally those of owners that have left. If this peer's ownership lease has
-    /// lapsed, it returns all entries, because a partition may have kept any owner's last writes from reaching the majority.
+    /// Removes and returns the entries to replay. Normally these are the entries of owners that have left. If this peer's ownership lease
+    /// has lapsed, there may have been a partition, and any owner's last writes may be lost. In that case, all entries are returned.
     package mutating func takeEntriesToReplay(holdsLease: Bool, generation: UInt64, isPresent: (PeerID) -> Bool) -> [Entry] {
         let hasLapsed = !holdsLease || generation != leaseGeneration
         leaseGeneration = generation

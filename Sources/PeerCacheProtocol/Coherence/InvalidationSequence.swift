@@ -1,6 +1,6 @@
 /// Lets the near cache detect lost invalidations from one owner. An owner numbers the invalidations that it sends to each peer.
 package struct InvalidationSequence: Sendable {
-    /// The highest number seen so far. It is `nil` before the owner has sent any value, when there is nothing to invalidate yet.
+    /// The highest number seen so far. It is `nil` until the owner sends its first value, because nothing can be invalidated before then.
     private var last: UInt64?
 
     package init() {}
@@ -8,10 +8,10 @@ package struct InvalidationSequence: Sendable {
     /// Records an invalidation. Returns `false` if an earlier one is missing.
     package mutating func recordInvalidation(_ number: UInt64) -> Bool { advance(to: number) <= 1 }
 
-    /// Records a response that the owner sent after the invalidation `number`. Returns `false` if an invalidation is missing.
+    /// Records a response. `number` is the last invalidation sent before the response. Returns `false` if an invalidation is missing.
     package mutating func recordResponse(_ number: UInt64) -> Bool { advance(to: number) == 0 }
 
-    /// Returns how far `last` advanced. A number below `last` is ignored, because its message was merely delayed by a connection or thread.
+    /// Raises `last` to `number` and returns the increase. A lower number is ignored, because it only means that a message was delayed.
     private mutating func advance(to number: UInt64) -> UInt64 {
         let previous = last ?? number, highest = max(previous, number)
         last = highest

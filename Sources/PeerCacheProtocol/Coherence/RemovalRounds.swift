@@ -1,9 +1,9 @@
 package import PeerCacheCore
 
-/// Decides when a removal that every member must acknowledge is complete (`Protocol.md, "Tags"`).
+/// Some removals must be acknowledged by every member. This type decides when such a removal is complete (`Protocol.md, "Tags"`).
 ///
-/// A member acknowledges only if it and the caller use the same placement. If the placements differ, a peer that the caller does not know
-/// may have taken over some of the member's slots. The library and the simulator both drive this pure state machine.
+/// A member acknowledges only if it uses the same placement as the caller. Otherwise, some of the member's slots may have moved to a peer
+/// that is unknown to the caller. The library and the simulator both drive this pure state machine.
 package struct RemovalRounds: Sendable {
     package enum Step: Sendable {
         case done
@@ -15,7 +15,7 @@ package struct RemovalRounds: Sendable {
 
     package private(set) var stamp: Stamp
     private var hasAllClocks: Bool
-    /// The placement under which the acknowledgements were given.
+    /// The digest of the placement to which the acknowledgements apply.
     private var placement: UInt64?
     private var members: [PeerID] = []
     private var acknowledged: Set<PeerID> = []  // Used only for lookups.
@@ -24,10 +24,10 @@ package struct RemovalRounds: Sendable {
     package init(stamp: Stamp, hasAllClocks: Bool) { (self.stamp, self.hasAllClocks) = (stamp, hasAllClocks) }
 
     /// Whether a member may acknowledge a removal.
-    /// - Parameter requested: The digest of the caller's placement, or zero if the removal does not depend on one.
+    /// - Parameter requested: The digest of the caller's placement, or zero if any placement is acceptable.
     package static func mayAcknowledge(requested: UInt64, placement: UInt64) -> Bool { requested == 0 || requested == placement }
 
-    /// Begins a round with the other members. Returns whether the caller has to apply the removal to itself first.
+    /// Begins a round of requests to the other members. Returns whether the caller must first apply the removal locally.
     package mutating func begin(members: [PeerID], placement digest: UInt64) -> Bool {
         self.members = members
         if placement == digest { return false }
@@ -43,8 +43,8 @@ package struct RemovalRounds: Sendable {
     package mutating func end(placement digest: UInt64, makeStamp: () -> Stamp) -> Step {
         guard placement == digest, !members.contains(where: isWaiting) else { return .retry }
         if hasAllClocks { return .done }
-        // A member that did not report its clock may have writes newer than the stamp. Its acknowledgement has since advanced our clock, so
-        // repeat the removal with a new stamp, which covers those writes.
+        // A member that did not report its clock may have writes that are newer than the stamp. That member has now acknowledged, which
+        // advanced the local clock past those writes. Repeat the removal with a new stamp to cover them.
         (stamp, hasAllClocks, placement) = (makeStamp(), true, nil)
         return .restamped
     }

@@ -1,7 +1,7 @@
 package import PeerCacheCore
 
-/// Tracks how far an owner's writes have been replicated, without needing an acknowledgement for each write. The owner periodically starts
-/// a round, waits until all writes that began before the round have been sent, and asks each replica to confirm their receipt.
+/// Tracks how far an owner's writes have been replicated, without an acknowledgement for each write. The owner periodically starts a round.
+/// It waits until all earlier writes have been sent, and then asks each replica to confirm that it has received them.
 package struct ReplicationProgress: Sendable {
     /// The replicas have all writes up to this clock reading.
     package private(set) var replicatedThrough: UInt64 = 0
@@ -12,15 +12,15 @@ package struct ReplicationProgress: Sendable {
     private var writers = [0, 0]
     private var sent: [[PeerID: SlotSet]] = [[:], [:]]
     private var bufferIndex = 0
-    /// Whether the last round failed, so that another is needed even without new writes.
+    /// Whether the last round failed. If so, another round is needed even if there are no new writes.
     private var didLastRoundFail = false
     /// Whether a replica has failed to confirm the writes of the running round.
     private var isRoundIncomplete = false
 
     package init() {}
 
-    /// Registers a write. Call this before creating the write's stamp.
-    /// - Returns: The index to pass to ``willSend(_:slot:to:)`` and to ``endWrite(_:)``, which must be called for every write.
+    /// Registers a write. Call this before creating the write's stamp, and always call ``endWrite(_:)`` afterwards.
+    /// - Returns: The index to pass to ``willSend(_:slot:to:)`` and to ``endWrite(_:)``.
     package mutating func beginWrite() -> Int {
         writers[bufferIndex] += 1
         return bufferIndex
@@ -45,7 +45,7 @@ package struct ReplicationProgress: Sendable {
     /// Resets the progress when earlier clock readings have become invalid.
     package mutating func reset() { (replicatedThrough, round) = (0, nil) }
 
-    /// The replicas and slots to confirm in this round, or `nil` if no round is running or some of its writes have not been sent yet.
+    /// The replicas and slots to confirm in this round. `nil` if no round is running, or if the round still has unsent writes.
     package var sentInRound: [(replica: PeerID, slots: SlotSet)]? {
         guard round != nil, writers[1 - bufferIndex] == 0 else { return nil }
         return sent[1 - bufferIndex].sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
@@ -61,8 +61,8 @@ package struct ReplicationProgress: Sendable {
         guard !isAnswered || connectionCount > 1, let slots = sent[1 - bufferIndex][replica] else { return nil }
         isRoundIncomplete = true
         guard isAnswered else { return slots }
-        // Some writes may be stuck on an older connection to the replica, and the response does not confirm them. Keep tracking their slots
-        // until the older connection has delivered the writes or failed.
+        // Some writes may be stuck on an older connection, and a response on another connection does not confirm them. Keep tracking their
+        // slots until the older connection either delivers the writes or fails.
         sent[bufferIndex][replica, default: SlotSet()].formUnion(slots)
         return nil
     }

@@ -1,8 +1,8 @@
 /// Records which peers (*sharers*) may have an owner's keys in their near caches, so that the owner knows where to send invalidations. See
 /// Censier and Feautrier, "A New Solution to Coherence Problems in Multicache Systems", IEEE Transactions on Computers, 1978.
 ///
-/// The table has a fixed size and is four-way set-associative. A full set evicts the entry that expires first, and the owner must then send
-/// an invalidation to that entry's sharers. Sharers are stored as a 64-bit mask, and the caller assigns the bits to peers.
+/// The table has a fixed size, and each key maps to a set of four entries. A full set evicts the entry that expires first. The owner must
+/// then send an invalidation to that entry's sharers. Sharers are stored as a 64-bit mask, and the caller assigns the bits to peers.
 package struct SharerDirectory: Sendable {
     private struct Entry {
         var hash: UInt64 = 0
@@ -35,7 +35,7 @@ package struct SharerDirectory: Sendable {
 
     package var capacity: Int { setCount * Self.ways }
 
-    /// Records in constant time that `sharers` receive a key's value, and returns the entry that was evicted to make room.
+    /// Records that a key's value is being sent to `sharers`, in O(1). If another entry had to be evicted, returns that entry.
     /// - Parameters:
     ///   - clock: The clock reading of the value's stamp.
     ///   - until: The time at which the near-cache entries expire. Like `now`, it is in milliseconds.
@@ -57,7 +57,7 @@ package struct SharerDirectory: Sendable {
         return isFree ? nil : EvictedEntry(hash: old.hash, sharers: old.sharers)
     }
 
-    /// Returns the sharers to notify of a change, in constant time. The entry is kept if a sharer already has the new value.
+    /// Returns the sharers to notify of a change, in O(1). Removes the key's entry, unless a sharer already has the new value.
     package mutating func sharersToInvalidate(_ hash: UInt64, clock: UInt64, now: UInt64) -> UInt64 {
         guard !entries.isEmpty else { return 0 }
         let first = setStart(of: hash)
