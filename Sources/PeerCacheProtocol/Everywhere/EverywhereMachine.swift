@@ -4,12 +4,12 @@ package import PeerCacheCore
 /// compare stamps with, and which values to accept.
 ///
 /// The protocol has one message: two instances compare stamps, and the one that is behind takes the other's value. After a load, an
-/// instance compares with all members. A leader runs the scheduled refreshes and relays values loaded elsewhere. The other instances
-/// poll the leader.
+/// instance compares its stamp with every member. A leader runs the scheduled refreshes, and relays values that other instances have
+/// loaded. The other instances poll the leader.
 ///
-/// During a deploy, a value may come from a version of the application whose type has different fields. Such an *incomplete* value is
-/// stored and relayed like any other, but readers do not see it. The instance runs a *local load* for its own readers instead, and only
-/// then acknowledges the stamp. The result of a local load is not relayed, because the two versions would then keep reloading forever.
+/// During a deploy, a value may come from an application version whose type has different fields. Such an *incomplete* value is stored and
+/// relayed, but readers do not see it. The instance runs a *local load* for its own readers instead, and only then acknowledges the value's
+/// stamp. The result of a local load is not relayed, because the two application versions would then keep reloading forever.
 package struct EverywhereMachine: Sendable {
     /// This instance's view of the cluster's members.
     package struct Members: Sendable {
@@ -41,7 +41,7 @@ package struct EverywhereMachine: Sendable {
         case newer
         /// This instance is behind. Compare with the sender, then evaluate the request again.
         case behind
-        /// Both instances have the same stamp. `isAcknowledged` is true if they also see the same members and this instance's value is complete.
+        /// The stamps are equal. `isAcknowledged` is true if both instances see the same members and this instance's value is complete.
         case same(isAcknowledged: Bool)
         /// The sender is not a known member yet. Do not send it the value, because ``isEverywhere(_:)`` checks only the known members.
         case unknownMember
@@ -53,7 +53,7 @@ package struct EverywhereMachine: Sendable {
         case has(Stamp)
         /// The instance has the same value, but sees different members.
         case membersDiffer
-        /// The instance has no value, or it returned a newer value that this instance has already accepted.
+        /// Either the instance has no value, or it returned a newer value and this instance has just accepted that value.
         case noNewerValue
         /// The instance has not registered a value with this name, so it has no readers.
         case notRegistered
@@ -66,7 +66,7 @@ package struct EverywhereMachine: Sendable {
 
     /// What to do with the result of a load.
     package enum LoadOutcome: Hashable, Sendable {
-        /// The load timed out, or its result is no longer needed.
+        /// Ignore the result, because the load timed out or is no longer needed.
         case obsolete
         case failed
         /// Call ``accept(_:isComplete:)`` with the value.
@@ -77,11 +77,10 @@ package struct EverywhereMachine: Sendable {
 
     private struct Load {
         let number: UInt64
-        /// The start time, in monotonic nanoseconds.
         let start: Int64
-        /// Whether this is a scheduled refresh. A reload does not wait for a refresh to finish.
+        /// Whether this is a scheduled refresh. A reload, which a caller requests, does not wait for a refresh to finish.
         let isRefresh: Bool
-        /// For a local load, the stamp of the incomplete value that it replaces.
+        /// If this is a local load, the stamp of the incomplete value that its result replaces.
         let replaces: Stamp?
     }
 
@@ -106,17 +105,17 @@ package struct EverywhereMachine: Sendable {
     /// The initial retry delay. It doubles with each failure, because each attempt may transfer a large value.
     static let retryNanoseconds: Int64 = 100_000_000
     static let retryDoublingsMax = 6
-    /// Limits the backoff while a reload is waiting, so that its caller does not wait for seconds after a member becomes reachable again.
+    /// A lower limit that applies while a reload is waiting. Otherwise the reload could wait for seconds after a member has recovered.
     static let reloadRetryDoublingsMax = 2
-    /// How long an instance without a value asks the others for one before it runs the loader.
+    /// If an instance has no value, it asks the other members for this long before it runs the loader.
     static let searchNanoseconds: Int64 = 3_000_000_000
     package static let loadNanoseconds: Int64 = 60_000_000_000
     static let loadPauseNanoseconds: Int64 = 2_000_000_000
-    /// The longest time that a reload waits for an earlier reload's loader. All reloads that arrive meanwhile share the next load.
+    /// The longest time that a new reload waits for the previous reload to finish. All reloads that arrive meanwhile share one load.
     static let reloadDelayNanoseconds: Int64 = 1_000_000_000
     /// Bounds the loads that pile up while the data source hangs.
     static let runningMax = 8
-    /// How much longer each member waits to load than the member ranked before it. Other members load in case the leader's loader fails.
+    /// The leader's loader may fail, so the other members load too. Each waits this much longer than the previous member in the ranking.
     static let leaderFallbackNanoseconds: Int64 = 10_000_000_000
 
     private let seed: UInt64
@@ -125,21 +124,21 @@ package struct EverywhereMachine: Sendable {
     package private(set) var latestStamp = Stamp.zero
     /// The stamp of the value that readers see. It differs from ``latestStamp`` only during a deploy that changes the type's fields.
     package private(set) var visibleStamp = Stamp.zero
-    /// The highest stamp that this instance may acknowledge, because its readers see a complete value that is at least that new.
+    /// The highest stamp that this instance may acknowledge. Its readers see a complete value that is at least as new as this stamp.
     private var completeStamp = Stamp.zero
     private var members: Members?
-    /// The electable members in hash order. `ranked` omits the excluded ones.
+    /// The electable members, sorted by the hashes of their IDs. `ranked` omits the members that are unregistered or incompatible.
     private var electableByHash: [PeerID] = [], ranked: [PeerID] = []
     private var others: [PeerID: MemberState] = [:]  // Always accessed in the order of `members`.
     private var searchDeadline: Int64?
-    /// The numbers of the last load that started and the last one that succeeded. `lastLoadedStamp` is the stamp of the successful one.
+    /// Loads are numbered in the order in which they start. `lastLoadedStamp` is the stamp of the load `lastSuccessfulLoad`.
     private var lastStartedLoad: UInt64 = 0, lastSuccessfulLoad: UInt64 = 0
     private var lastLoadedStamp = Stamp.zero
     /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
     /// After a load fails, no new load starts before this time unless a caller requests a reload.
     private var loadRetryAt = Int64.min
-    /// The number of the load that reloads are waiting for, and the count of waiting reloads.
+    /// `waitingReloads` counts the callers of ``reload()`` that are still waiting. `awaitedLoad` is the load that they wait for.
     private var awaitedLoad: UInt64 = 0, waitingReloads = 0
 
     /// - Parameter refreshMilliseconds: The age at which the value is refreshed.
@@ -156,7 +155,7 @@ package struct EverywhereMachine: Sendable {
         var updated: [PeerID: MemberState] = [:]
         for id in new.others {
             updated[id] = others[id] ?? MemberState()
-            // Poll now. A member may have missed a value when a peer died or returned, and a newly deployed member may have a newer value.
+            // Poll now. A member may have missed a value when a peer died or rejoined. A newly deployed member may have a newer value.
             updated[id]?.pollAt = .min
             updated[id]?.readmit()
         }
@@ -169,14 +168,13 @@ package struct EverywhereMachine: Sendable {
         withUnsafeBytes(of: (id.high.littleEndian, id.low.littleEndian)) { publicHash($0, seed: seed) }
     }
 
-    /// Recomputes the ranking. Call this whenever a member is excluded or readmitted.
     private mutating func updateRanking() { ranked = electableByHash.filter { others[$0]?.isExcluded != true } }
 
     /// The leader, which is the first member in the ranking. Instances may briefly disagree about the leader, at the cost of an extra load.
     package var leader: PeerID? { ranked.first }
 
-    /// The membership digest to send with a comparison. The receiver takes a matching digest to mean that our readers see the latest value.
-    /// If our readers do not see that value yet, the digest is inverted so that it cannot match.
+    /// The membership digest to send with a comparison. A matching digest tells the receiver that this instance's readers see the latest
+    /// value. If they do not see that value yet, the digest is inverted so that it cannot match.
     package var digest: UInt64 { members.map { completeStamp < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
 
     // MARK: Steps
@@ -185,11 +183,11 @@ package struct EverywhereMachine: Sendable {
     package mutating func step(now: Instant) -> [Effect] {
         guard let members else { return [] }
         let leader = leader, isLeader = leader == members.me, nanoseconds = now.nanoseconds
-        // The leader may be unreachable from this instance alone. In that case, poll the next reachable member in the ranking.
+        // If this instance cannot reach the leader, it polls the first reachable member in the ranking. Others may still reach the leader.
         let fallbackLeader = isLeader ? nil : ranked.first { others[$0]?.failureCount == 0 }
         var effects: [Effect] = []
         if searchDeadline == nil { searchDeadline = nanoseconds &+ Self.searchNanoseconds }
-        // An instance without a value asks one member at a time, because each would send the whole value.
+        // An instance without a value asks one member at a time, because every member that it asks would send the whole value.
         var canSend = latestStamp > .zero || !members.others.contains { others[$0]?.hasRequestInFlight == true }
         // The instance that loaded the value compares with all members, even if it is not the leader.
         let notifiesAll = isLeader || waitingReloads > 0 || latestStamp == lastLoadedStamp
@@ -240,10 +238,10 @@ package struct EverywhereMachine: Sendable {
             || members?.others.allSatisfy { others[$0]?.knownStamp != nil || others[$0]?.isExcluded == true } == true
     }
 
-    /// Accepts a value and returns `true` if it is newer than the current value. Otherwise returns `false`.
+    /// Accepts a value if it is newer than the current value, and returns whether it was accepted.
     ///
-    /// Show the value to readers if ``visibleStamp`` equals its stamp afterwards.
-    /// - Parameter isComplete: Whether the value was loaded with the same fields as this instance's type has.
+    /// After this call, show the value to readers if ``visibleStamp`` equals `stamp`.
+    /// - Parameter isComplete: Whether the value's type has the same fields here as on the instance that loaded the value.
     package mutating func accept(_ stamp: Stamp, isComplete: Bool = true) -> Bool {
         guard stamp > latestStamp else { return false }
         latestStamp = stamp
@@ -251,15 +249,15 @@ package struct EverywhereMachine: Sendable {
         return true
     }
 
-    /// Call this after a failed load. If readers have never had a complete value, returns `true` so that they get the incomplete one.
+    /// Call this after a failed load. Returns `true` if readers should see the incomplete value, because they never had a complete one.
     package mutating func fallBackToIncomplete() -> Bool {
         guard completeStamp == .zero, latestStamp > visibleStamp else { return false }
         visibleStamp = latestStamp
         return true
     }
 
-    /// Clears all stamps when the clock moves backwards, because the old stamps would beat those of newly loaded values for a long time.
-    /// Readers keep their value until the next comparison.
+    /// Clears all stamps. Call this when the clock moves backwards. Otherwise the old stamps would be higher than new stamps for a long
+    /// time, and newly loaded values would be rejected. Readers keep their value until the next comparison.
     package mutating func reset() {
         (latestStamp, lastLoadedStamp, searchDeadline, others, members) = (.zero, .zero, nil, [:], nil)
         // Running loads have stamps from the old clock, so they count as failed.
@@ -306,8 +304,8 @@ package struct EverywhereMachine: Sendable {
 
     // MARK: Loading
 
-    /// Records that a load has finished.
-    /// - Parameter stamp: The load's stamp, or `nil` if it failed. Create the stamp just before the loader starts, so a later load wins.
+    /// - Parameter stamp: The load's stamp, or `nil` if the load failed. Create the stamp just before the loader starts, so that a load
+    ///   that starts later has a higher stamp.
     package mutating func loaded(_ number: UInt64, under stamp: Stamp?, now: Instant) -> LoadOutcome {
         guard let index = loads.firstIndex(where: { $0.number == number }) else { return .obsolete }
         let load = loads.remove(at: index)
@@ -327,7 +325,7 @@ package struct EverywhereMachine: Sendable {
     }
 
     /// Requests a load that starts after this call. Call ``endReload()`` when ``isEverywhere(_:)`` is true or the caller stops waiting.
-    /// - Returns: The load's number. Reloads that arrive before that load has started share it.
+    /// - Returns: The load's number. All reloads that are requested before the load starts get the same number.
     package mutating func reload() -> UInt64 {
         waitingReloads += 1
         awaitedLoad = lastStartedLoad + 1
@@ -352,8 +350,8 @@ package struct EverywhereMachine: Sendable {
 
     /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).
     ///
-    /// This includes instances that joined during the load. Suppose that member A gave an older value to a new instance B. Member A can
-    /// acknowledge only if it sees the same members as we do, so by then we know of B and wait for B too.
+    /// This includes instances that joined during the load. Suppose that member A gave an older value to a new instance B. Member A
+    /// acknowledges the new value only if it sees the same members as this instance. This instance then knows B, and waits for B too.
     package func isEverywhere(_ number: UInt64) -> Bool {
         lastSuccessfulLoad >= number && completeStamp >= lastLoadedStamp
             && others.values.allSatisfy { $0.isExcluded || $0.knownStamp.map { $0 >= lastLoadedStamp } ?? false }

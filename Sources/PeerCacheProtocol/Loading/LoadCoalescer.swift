@@ -1,10 +1,10 @@
 package import PeerCacheCore
 
-/// Identifies the key of a load. It owns a copy of the key's bytes.
+/// The key that a load is for. This struct owns a copy of the key's bytes.
 package struct LoadKey: Hashable, Sendable {
     package var cache: UInt16
     package var bytes: [UInt8]
-    /// The placement's digest. A load that spans a placement change is not stored, so later callers must not join it.
+    /// The placement's digest. If the placement changes during a load, the result is not stored, so later callers must start a new load.
     package var placement: UInt64
     /// The key's hash, computed with its cache's secret.
     package var hash: UInt64
@@ -25,7 +25,7 @@ package typealias WaiterID = UInt64
 /// starts a new load instead of joining the old one. The old load still answers its waiters, but its result is too old to be stored.
 ///
 /// If a waiter has its own loader, it is granted the lease and queries the data source itself. If that waiter leaves, the lease passes to
-/// the next such waiter. After half of the load timeout, a second waiter is granted the lease too, in case the first is slow.
+/// the next waiter with a loader. The leaseholder may be slow, so a second waiter also gets the lease after half of the load timeout.
 package struct LoadCoalescer: Sendable {
     package enum Input: Sendable {
         /// A read missed. `lease` is a new stamp that is used if a load starts. If `continuesWithoutWaiters` is true, the load keeps
@@ -37,7 +37,7 @@ package struct LoadCoalescer: Sendable {
         case refresh(LoadKey, lease: Stamp, latestKnownStamp: Stamp)
         /// The load found no cached value and must query the data source. `hasLoader` is true if this peer has a loader to fall back on.
         case needsDataSource(lease: Stamp, hasLoader: Bool)
-        /// The leaseholder has delivered its result. If `waiter` is given, it waits for the load to finish.
+        /// The leaseholder has delivered its result. If `waiter` is not `nil`, it is added to the load's waiters.
         case delivered(by: WaiterID, waiter: WaiterID?)
         /// The loader finished. This may be reported repeatedly, or after the timeout. `isDiscarded` is true if the result was not stored.
         case finished(lease: Stamp, hasFailed: Bool = false, isDiscarded: Bool = false)
@@ -64,7 +64,7 @@ package struct LoadCoalescer: Sendable {
 
     /// The state of a key's load.
     package enum Progress: Hashable, Sendable {
-        /// No joinable load is running.
+        /// No load is running that a caller could join.
         case none
         /// The last attempt to reload the cached value failed, and the key is backing off (see ``LoadBackoff``).
         case paused
@@ -78,8 +78,7 @@ package struct LoadCoalescer: Sendable {
         var continuesWithoutWaiters = false
         /// This is a set because thousands of waiters may be cancelled at once. IDs increase, so sorting restores the arrival order.
         var waiters: Set<WaiterID>
-        /// A queue of the waiters that have their own loader. Its head is at `nextLoadingWaiter`, and it may include waiters that have
-        /// left.
+        /// A queue of the waiters that have their own loader, starting at index `nextLoadingWaiter`. Some of them may have left.
         var loadingWaiters: [WaiterID] = []
         var nextLoadingWaiter = 0
         var grants: Grants?
@@ -102,9 +101,9 @@ package struct LoadCoalescer: Sendable {
         }
     }
 
-    /// The state of a load whose lease is granted to its waiters.
+    /// The state of a load that is carried out by a waiter instead of by this peer's loader.
     private struct Grants: Sendable {
-        /// Whether a loader takes over if no waiter delivers a result.
+        /// Whether this peer has a loader to run if no waiter delivers a result.
         let hasLoader: Bool
         /// The earliest time at which a second waiter may get the lease. It is `nil` if a second waiter already got the lease.
         var secondLeaseAt: Instant?
@@ -227,7 +226,7 @@ package struct LoadCoalescer: Sendable {
         leases[waiter] = lease
     }
 
-    /// Grants the lease to the next waiter that has a loader. Emits `noWaiterCanLoad` if there is none and no waiter holds the lease.
+    /// Grants the lease to the next waiter that has a loader. Emits `noWaiterCanLoad` if no waiter holds the lease or can take it.
     private mutating func grantLease(_ lease: Stamp, _ effects: inout [Effect]) {
         if let waiter = loads[lease]?.takeLoadingWaiter() {
             loads[lease]?.grants?.leaseholders.insert(waiter)
@@ -274,12 +273,13 @@ package struct LoadBackoff: Sendable {
 
     /// The length of the first pause. Each further failure doubles it, up to ``longest``.
     package static let first = Duration.seconds(1), longest = Duration.seconds(30)
-    /// How often `recent` replaces `previous`. This exceeds the longest pause, so that a key's next failure can still double its pause.
+    /// How often `recent` replaces `previous`. A pause must be remembered after it ends, so that the key's next failure can double it.
     private static let generationLength = Duration.seconds(60)
     /// The maximum number of keys per generation.
     package static let countMax = 32_768
 
-    /// The pauses by key hash, so colliding keys share a pause. Dropping a whole generation avoids a scan for expired pauses.
+    /// The pauses, indexed by key hash. Keys with the same hash share a pause. The pauses are kept in two generations, so that old pauses
+    /// can be dropped all at once without a scan.
     private var recent: [UInt64: Pause] = [:], previous: [UInt64: Pause] = [:]
     private var rotatedAt = Instant.zero
 

@@ -5,7 +5,7 @@ package struct LoadLimiter: Sendable {
     /// enough that no load reaches its `loadTimeout` while waiting for a connection.
     package static let maxConcurrency = 64
 
-    /// Returns the limit for a loader that takes `batch` keys per call. A batch loader may receive all keys of a request at once.
+    /// Returns the concurrency limit. If the loader takes several keys per call (`batch`), all keys of a request may load at once.
     package static func concurrency(batch: Int) -> Int { batch > 1 ? WireLimits.keysMax : maxConcurrency }
 
     private let count: Int
@@ -15,7 +15,6 @@ package struct LoadLimiter: Sendable {
     private var concurrency: Int
     private var running = 0
 
-    /// - Parameter batch: The number of keys that the loader takes in one call.
     package init(count: Int, batch: Int = 1) {
         self.count = count
         maxConcurrency = Self.concurrency(batch: batch)

@@ -8,7 +8,7 @@ package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
         /// - Parameters:
         ///   - loads: Whether the caller can load the value itself.
-        ///   - waitsForOwner: Whether the read throws if no peer answers. Such a read waits for a new owner for as long as a write would.
+        ///   - waitsForOwner: Whether the read throws if no peer answers. Such a read gives a new owner as much time as a write does.
         case read(loads: Bool, waitsForOwner: Bool = false)
         /// A write is sent again if its outcome is unknown.
         case write
@@ -30,9 +30,9 @@ package struct CallerOperation: Sendable {
 
     package enum Event: Hashable, Sendable {
         case started
-        /// The contacted peer does not own the key, or does not serve its slot yet. `hasSamePlacement` is true if its placement is ours.
+        /// The contacted peer does not own the key, or does not serve its slot yet. `hasSamePlacement` is true if it uses our placement.
         case refused(hasSamePlacement: Bool)
-        /// This peer owns the key, but its data may not be current yet, and the caller should not wait for that to change.
+        /// This peer owns the key, but its data may be stale. The caller should give up instead of waiting for this peer to serve the key.
         case notAuthoritative
         /// No response arrived. `mayHaveWritten` is true if the request could have changed the key.
         case unanswered(TransportFailure, mayHaveWritten: Bool = false)
@@ -55,12 +55,12 @@ package struct CallerOperation: Sendable {
     }
 
     private static let millisecond: Int64 = 1_000_000
-    /// The shortest timeout that an operation can have. A takeover needs a few round trips, so a very short `requestTimeout` would fail
-    /// every call during a takeover. This is also how long a read waits for a takeover before it runs its own loader.
+    /// The shortest timeout that an operation can have. A takeover needs a few round trips, so without this minimum a short
+    /// `requestTimeout` would fail every call during a takeover. A read also waits this long for a takeover before it runs its own loader.
     package static let minimumTimeout = 1_000 * millisecond
-    /// Most clusters replace a killed owner in this time.
+    /// The time within which most clusters replace an owner that was killed.
     private static let typicalFailover = 300 * millisecond
-    /// How many attempts of a write may go unanswered. Retries are limited in case the write itself is crashing the owners.
+    /// The maximum number of unanswered attempts per write. There is a limit because the write itself may be crashing the owners.
     private static let maxUnanswered = 3
 
     private let kind: Kind
@@ -116,7 +116,7 @@ package struct CallerOperation: Sendable {
         case .missedAtReplicas(let wasOwnerConnected):
             guard wasOwnerConnected, !hasWaited, hasTime else { return .load }
             hasWaited = true
-            // The owner has either just joined and will connect soon, or just crashed and will be replaced soon, so it is worth waiting.
+            // Waiting is worthwhile. If the owner has just joined, it will connect soon. If it has just crashed, it will be replaced soon.
             let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
             if lastFailure != .timedOut { return wait(for: target, waitsForSuccessor ? .max : Self.typicalFailover, now) }
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)

@@ -1,6 +1,6 @@
 package import PeerCacheCore
 
-/// Decides what the owner does with a read when it has only an expired value for the key.
+/// Decides how the owner answers a read if the key's value has expired.
 package enum ExpiredRead: Hashable, Sendable {
     /// Respond with the expired value.
     case serveStale
@@ -8,8 +8,8 @@ package enum ExpiredRead: Hashable, Sendable {
     case wait(Duration?)
 
     /// - Parameters:
-    ///   - progress: The state of the key's load. If none is running, one is about to start.
-    ///   - softTimeout: How long reads wait for the loader, counted from the load's start. Reads that arrive later do not wait at all.
+    ///   - progress: The state of the key's load. If no load is running, one is about to start.
+    ///   - softTimeout: How long reads wait for the loader, counted from the load's start. A read that arrives after that does not wait.
     package init(_ progress: LoadCoalescer.Progress, softTimeout: Duration?) {
         let elapsed: Duration = if case .running(let duration) = progress { duration } else { .zero }
         if progress == .paused {
@@ -26,11 +26,10 @@ package struct RefreshPoint: Hashable, Sendable {
     private let fraction: UInt64
     private static let whole: UInt64 = 1 << 16
 
-    /// - Parameter fraction: The fraction of the time to live. It is clamped to `0...1`.
     package init(_ fraction: Double) { self.fraction = UInt64(max(0, min(fraction, 1)) * Double(Self.whole)) }
 
-    /// Whether a value is due for a refresh. The key and stamp select a delay of up to `(1 - fraction) * ttl / 2`, so that
-    /// values which were loaded together are not refreshed together.
+    /// Whether a value is due for a refresh. Each refresh is delayed by up to `(1 - fraction) * ttl / 2`, so that values that were loaded
+    /// together are not refreshed together. The delay is derived from the key and the stamp.
     /// - Parameter leftMilliseconds: The remaining time to live, or `nil` if the value does not expire.
     package func isReached(hash: UInt64, stamp: Stamp, leftMilliseconds: UInt64?, nowMilliseconds: UInt64) -> Bool {
         guard let left = leftMilliseconds, left > 0 else { return false }

@@ -7,8 +7,8 @@ package struct OwnerWrite: Sendable {
     package enum Step: Hashable, Sendable {
         /// This peer does not serve the slot. Nothing was written, and the caller retries.
         case refuse
-        /// The write is stored. Send it to the replicas, and respond once `confirmations` of them have acknowledged it. If too few
-        /// acknowledge and `isRequired` is true, the outcome is indeterminate.
+        /// The write is stored. Send it to the replicas, and respond when `confirmations` of them have acknowledged it. If `isRequired` is
+        /// true and too few replicas acknowledge it, the caller cannot know whether the write will last.
         case replicate(confirmations: Int, isRequired: Bool)
         /// The stored entry is newer, or has a higher source version.
         case superseded
@@ -28,12 +28,13 @@ package struct OwnerWrite: Sendable {
     /// - Parameters:
     ///   - ackedBy: The number of peers that must have the write, including the owner.
     ///   - isCallerLocal: Whether the caller is in the owner's process.
-    ///   - expectedStamp: For an update, the key's latest known stamp when the caller read it.
+    ///   - expectedStamp: For an update, the latest known stamp that the key had when the caller read the key.
     package init(ackedBy: Int, isCallerLocal: Bool, expectedStamp: Stamp? = nil) {
         (self.ackedBy, self.isCallerLocal, self.expectedStamp, crashedWriteStamp) = (ackedBy, isCallerLocal, expectedStamp, nil)
     }
 
-    /// Creates a write that removes the key's entry if it is older than `written`. A crashed owner acknowledged a write with that stamp.
+    /// Creates a removal for a journal replay. An owner acknowledged a write with the stamp `written`, and then crashed. The removal
+    /// applies only if the key's entry is older than that write.
     package init(removingOlderThan written: Stamp) {
         (ackedBy, isCallerLocal, expectedStamp, self.crashedWriteStamp) = (1, false, nil, written)
     }
@@ -52,14 +53,14 @@ package struct OwnerWrite: Sendable {
         } else {
             stamp = makeStamp(known)
         }
-        // Check the lease after creating the stamp. Otherwise the lease could expire between the check and the creation of the stamp.
+        // Create the stamp first, and then check the lease. In the opposite order, the lease could expire before the stamp is created.
         if isServing() { return stamp }
         rejection = .refuse
         return nil
     }
 
-    /// Whether the owner may acknowledge a write after waiting for the replicas. It may not if its lease lapsed during the wait, because a
-    /// new owner may have taken the slot over before the write reached the replicas.
+    /// Whether the owner may acknowledge a write after waiting for the replicas. Returns `false` if the lease lapsed during the wait,
+    /// because a new owner may have taken over the slot before the write reached the replicas.
     package static func mayAcknowledge(storedIn generation: UInt64, current: UInt64, holdsLease: Bool) -> Bool {
         holdsLease && generation == current
     }
@@ -73,7 +74,7 @@ package struct OwnerWrite: Sendable {
         case .stored, .discarded:
             let required = min(ackedBy - 1, others)
             if required > 0 { return .replicate(confirmations: required, isRequired: true) }
-            // If the caller is in this process, a crash would lose both the write and the caller's journal, so wait for one replica.
+            // A local caller's journal is in this process, so a crash would lose both the write and the journal. Wait for one replica.
             return .replicate(confirmations: isCallerLocal ? min(1, others) : 0, isRequired: false)
         }
     }

@@ -1,11 +1,11 @@
-/// Decides what a request may do with this peer's copy of a slot (`Protocol.md, "Request handling on the owner"`). The driver creates a new
-/// snapshot for each check.
+/// Decides what a request may do with this peer's copy of a slot (`Protocol.md, "Request handling on the owner"`). It is a snapshot of the
+/// slot's state, so the driver creates a new one for each check.
 package struct SlotAccess: Sendable {
     package enum Admission: Sendable {
         case admitted
         case refused
-        /// The slot is being taken over. A read may get its value from the member that ``ReplicaMachine/takeoverSource(of:)`` returns.
-        /// Otherwise the request is refused, and the driver asks the machine to fetch the slot next.
+        /// This peer is taking over the slot. A read may get its value from the member that ``ReplicaMachine/takeoverSource(of:)`` returns.
+        /// If that is not possible, the driver refuses the request and tells the `ReplicaMachine` to fetch this slot next.
         case takingOver
     }
 
@@ -14,11 +14,11 @@ package struct SlotAccess: Sendable {
 
     package init(_ availability: SlotAvailability, holdsLease: Bool) { (self.availability, self.holdsLease) = (availability, holdsLease) }
 
-    /// Whether this peer owns the slot, has all of it, and holds its lease.
+    /// Whether this peer owns the slot, has all of the slot's data, and holds the ownership lease.
     package var isServing: Bool { availability == .owner && holdsLease }
 
-    /// Whether this peer, as the owner or as a replica, has an up-to-date copy that may answer reads.
-    /// - Parameter isReplica: Whether the placement makes this peer a replica of the slot for the key's cache.
+    /// Whether this peer has an up-to-date copy of the slot and may answer reads from it. This applies to both owners and replicas.
+    /// - Parameter isReplica: Whether the placement makes this peer a replica of the slot. That depends on the cache's `copies`.
     package func isReadable(isReplica: Bool) -> Bool { isReplica && availability != .unavailable && holdsLease }
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.

@@ -1,24 +1,24 @@
 package import PeerCacheStore
 
-/// Counts the replicas' responses to a write that the owner waits for (`Protocol.md, "Request handling on the owner"`). This is a pure
-/// state machine that both the library and the simulator drive.
+/// Counts the replicas' responses while the owner waits for them to confirm a write (`Protocol.md, "Request handling on the owner"`). This
+/// is a pure state machine that both the library and the simulator drive.
 package struct WriteConfirmations: Sendable {
     package enum Response: Sendable {
         /// The replica has the write or a newer one.
         case confirmed
-        /// The replica has neither the write nor an older entry for the key.
+        /// The replica does not have the write, but it has no older entry for the key either.
         case unconfirmed
         /// The replica may still have an older entry, so its copy of the slot is stale.
         case missed
 
-        /// - Parameter needsEntry: Whether the write is a value that has not expired. A removal or an expired value counts as replicated
-        ///   even if the replica has dropped it, because the replica's eviction watermark still rejects older writes.
+        /// - Parameter needsEntry: Whether the write stores an unexpired value. A removal or an expired value counts as replicated even if
+        ///   the replica has dropped it, because the replica's eviction watermark still rejects older writes.
         package init(_ status: ResponseStatus, needsEntry: @autoclosure () -> Bool) {
             self =
                 switch status {
                 case .ok, .superseded: .confirmed
                 case .forgotten: needsEntry() ? .unconfirmed : .confirmed
-                // The replica has not registered the cache, because a deploy is adding it.
+                // A deploy is adding this cache, and the replica has not registered it yet.
                 case .noLoader: .unconfirmed
                 default: .missed
                 }

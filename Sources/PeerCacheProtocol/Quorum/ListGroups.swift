@@ -2,10 +2,10 @@ internal import PeerCacheCore
 
 /// Groups slots by their open voter lists, so that a seal or its response contains each list only once.
 ///
-/// A placement change groups hundreds of thousands of lists, so they are compared in place and never copied for a lookup.
+/// This type processes hundreds of thousands of lists after a placement change, so it compares lists in place instead of copying them.
 struct ListGroups {
     private(set) var lists: [OpenList] = []
-    /// The positions in ``lists``, by ``VoterList/fingerprint``. Lists with equal fingerprints are chained through ``collisions``.
+    /// Maps a ``VoterList/fingerprint`` to a position in ``lists``. Lists with equal fingerprints are chained through ``collisions``.
     private var positions: [UInt64: Int] = [:]  // Used only for lookups.
     private var collisions: [Int?] = []
 

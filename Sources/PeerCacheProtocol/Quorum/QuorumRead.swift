@@ -7,7 +7,7 @@ package import PeerCacheCore
 /// read writes it back to the others.
 package struct QuorumRead: Sendable {
     package enum Step: Hashable, Sendable {
-        /// Query these voters. The first few are queried concurrently.
+        /// Query these voters concurrently.
         case query([Int])
         /// Fetch the value from this voter, which reported the newest entry.
         case fetchValue(Int)
@@ -42,11 +42,11 @@ package struct QuorumRead: Sendable {
             version != other.version ? version < other.version : latestKnownStamp < other.latestKnownStamp
         }
 
-        /// Whether this voter knows of nothing newer than `newest`. A voter that has no entry, but has a watermark above the stamp of
-        /// `newest`, may have evicted a newer entry.
+        /// Whether this voter knows of nothing newer than `newest`. This is false if the voter has no entry and its watermark is above the
+        /// stamp of `newest`, because the voter may then have evicted a newer entry.
         func isNotNewer(than newest: Response) -> Bool { hasEntry || latestKnownStamp <= newest.latestKnownStamp }
 
-        /// Whether this voter's entry or watermark is at least as new as `newest`. A watermark counts only if there is no source version.
+        /// Whether this voter's entry or watermark is at least as new as `newest`. Watermarks are ignored if `newest` has a source version.
         func isNotOlder(than newest: Response) -> Bool {
             hasEntry ? !isOlder(than: newest) : newest.version == 0 && latestKnownStamp >= newest.latestKnownStamp
         }
@@ -96,7 +96,8 @@ package struct QuorumRead: Sendable {
         voters[voter] = .failed
     }
 
-    /// Records that a voter has stored the value or a newer entry. Without source versions, a watermark at or above the stamp counts too.
+    /// Records that a voter has the value or a newer entry. If the value has no source version, a watermark that has reached `stamp` is
+    /// enough.
     package mutating func acked(_ voter: Int, _ stamp: Stamp) {
         guard voters.indices.contains(voter) else { return }
         guard case .sent(let version) = writes[voter] else { return }
@@ -120,7 +121,7 @@ package struct QuorumRead: Sendable {
             return queryMore(max(quorumSizes.votersMin, responsesMin) - responses.count, otherwise: .noQuorum)
         }
         let stamp = newest.latestKnownStamp
-        // A voter whose watermark is above `newest` may have dropped a newer value, so it does not count toward the read quorum.
+        // A voter with a watermark above the newest stamp may have dropped a newer value, so it does not count toward the read quorum.
         guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= quorumSizes.readFrom else {
             let wanted = responses.count >= quorumSizes.votersMin ? voters.count : quorumSizes.votersMin - responses.count
             return queryMore(wanted, otherwise: missOrNoQuorum(responses.count, highest))

@@ -1,13 +1,13 @@
 package import PeerCacheCore
 
-/// The quorum sizes of a strict cache: N voters, of which R serve a read and W store a write. Because R + W > N, every read reaches a voter
-/// that has the last completed write. See Gifford, "Weighted Voting for Replicated Data", 1979.
+/// The quorum sizes of a strict cache. There are N voters. A read needs R of them, and a write needs W. Because R + W > N, every read
+/// reaches a voter that has the last completed write. See Gifford, "Weighted Voting for Replicated Data", 1979.
 package struct QuorumSizes: Hashable, Comparable, Sendable {
     package var copies: Int
     package var readFrom: Int
     package var ackedBy: Int
 
-    /// Returns `nil` unless 1 ≤ R, W ≤ N ≤ 7 and R + W > N.
+    /// Returns `nil` unless R and W are in `1...N`, N is at most 7, and R + W > N.
     package init?(copies: Int, readFrom: Int, ackedBy: Int) {
         guard (1...Placement.ranksMax).contains(copies), (1...copies).contains(readFrom), (1...copies).contains(ackedBy),
             readFrom + ackedBy > copies
@@ -18,17 +18,16 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
     /// The number of voters needed to both read and write. A read starts by querying this many voters.
     package var votersMin: Int { max(readFrom, ackedBy) }
 
-    /// Returns how many voters of an old list of `count` voters must stop voting before the new voters may start. The number is large
-    /// enough that the remaining voters can neither read nor write. It is also a majority, so any two such groups overlap.
+    /// Returns how many voters of an old list must stop voting before the new voters may start. `count` is the size of the old list. The
+    /// voters that remain must be too few to read or write. The result is also a majority, so any two groups of that size overlap.
     package func sealQuorum(of count: Int) -> Int { max(count - min(readFrom, ackedBy) + 1, count / 2 + 1) }
 
-    /// The number of voters that must know a load's lease before the loader starts, so that every later write gets a higher stamp.
+    /// The number of voters that must know a load's lease before the loader starts. Every later write then gets a stamp above the lease.
     package var leaseQuorum: Int { max(readFrom, copies - readFrom + 1) }
 
     /// The wire encoding of the three sizes.
     package var code: UInt32 { UInt32(copies | readFrom << 4 | ackedBy << 8) }
 
-    /// Returns `nil` if `code` does not encode valid quorum sizes.
     package init?(code: UInt32) {
         guard code < 4_096 else { return nil }
         self.init(copies: Int(code & 15), readFrom: Int(code >> 4 & 15), ackedBy: Int(code >> 8))
@@ -40,28 +39,31 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
 }
 
 /// The voters of a slot under an earlier placement. The list is *open* while these voters may still form a quorum, and *closed* afterwards.
-/// Peers exchange these records in seals, and the peer that sent a record is its *reporter*.
+/// Peers send these lists to each other in seals. The peer that sends a list is called the *reporter*.
 package struct VoterList: Hashable, Sendable {
     /// The maximum number of placements that are remembered per list.
     package static let placementsMax = 4
 
     /// The voters' IDs, in ascending order.
     package let voters: [PeerID]
-    /// The clock reading at which the reporter switched to a placement with these voters, or zero if it never did. If the reporter
-    /// discarded the slot after this time, it no longer has the data that it stored as one of these voters.
+    /// The time at which the reporter switched to a placement with these voters, or zero if it never did. If the reporter discarded the
+    /// slot after this time, it no longer has the data that it stored as one of these voters.
     package var adoptedAt: UInt64
-    /// The digests of the placements under which the reporter voted as a member of this list, oldest first.
+    /// The digests of the placements under which the reporter voted as one of these voters, oldest first.
     package var votedPlacements: [UInt64]
-    /// For each placement in `votedPlacements`, the clock reading at which the reporter last started voting on a slot. Zero means unknown.
+    /// For each placement in `votedPlacements`, the time at which the reporter last started voting on a slot. Zero means unknown.
     package var votedAt: [UInt64]
-    /// A clock reading that puts voter lists in order. Any vote with a higher reading belongs to a newer list.
+    /// The list's time, which puts voter lists in order. Any vote after this time belongs to a newer list. All times are clock readings.
     ///
-    /// Each reporter sends the highest of three readings: when it switched to the list's placement, when it last voted under that
-    /// placement, and the newest vote that it knows of under older placements. The receiver keeps the highest reading from any reporter.
-    /// The value is zero if some reporter sent none.
+    /// A reporter sends the latest of three times:
+    /// - when it switched to the list's placement
+    /// - when it last voted under that placement
+    /// - when the last vote under an older placement was cast, as far as it knows
+    ///
+    /// The receiver keeps the latest time that any reporter has sent. The value is zero if some reporter sent no time.
     package var since: UInt64
-    /// The placements that replaced this list. Under each of them, a peer sealed enough of `voters` and then started voting. This list
-    /// counts as closed when enough peers have voted under every one of these placements.
+    /// The placements that replaced this list. Under each of these placements, some peer sealed enough of `voters` and started voting. The
+    /// list counts as closed when every one of these placements has had votes from enough peers.
     package var closingPlacements: [UInt64]
 
     package init(
@@ -78,7 +80,7 @@ package struct VoterList: Hashable, Sendable {
     /// A checksum of the voters that is cheaper to hash than the array. Different sets of voters rarely share it.
     let votersSum: UInt64
 
-    /// A cheap hash, because a membership change groups hundreds of thousands of lists.
+    /// A hash that is cheap to compute, because hundreds of thousands of lists are hashed after a membership change.
     var fingerprint: UInt64 {
         ((votersSum &* 31 &+ since) &* 31 &+ adoptedAt) &* 31 &+ (closingPlacements.last ?? 0) &+ (votedAt.last ?? 0)
     }
@@ -88,7 +90,7 @@ package struct VoterList: Hashable, Sendable {
     mutating func merge(since other: UInt64) { since = since == 0 || other == 0 ? 0 : max(since, other) }
 }
 
-/// The open voter lists of one slot. Lists with the same voters are merged, because the same condition closes them.
+/// The open voter lists of one slot. Lists with the same voters are merged, because they would close at the same time.
 package struct OpenLists: Hashable, Sendable {
     package private(set) var lists: [VoterList] = []
 
@@ -101,9 +103,9 @@ package struct OpenLists: Hashable, Sendable {
     /// Merges a list that another peer has reported. A list counts as closed only if all reporters agree.
     /// - Returns: Whether the open lists have changed.
     @discardableResult package mutating func merge(_ list: VoterList) -> Bool {
-        // Avoid copying lists and comparing their voters, because this code runs for every list of every slot in a seal.
+        // This runs for every list of every slot in a seal, so it avoids copies and compares the checksums before the voters.
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
-            // Start from a copy of the reported list, so that all slots share its arrays. That makes later comparisons cheap.
+            // Copy the reported list instead of building a new one. All slots then share its arrays, which makes comparisons cheap.
             var received = list
             (received.adoptedAt, received.votedPlacements, received.votedAt) = (0, [], [])
             lists.append(received)
@@ -124,7 +126,7 @@ package struct OpenLists: Hashable, Sendable {
 
     /// Records that this peer is leaving a placement.
     /// - Parameters:
-    ///   - votedAt: The clock reading of this peer's last vote under that placement, or `nil` if it did not vote.
+    ///   - votedAt: The time of this peer's last vote under that placement, or `nil` if it did not vote.
     ///   - shared: The lists already recorded for other slots. Equal lists share their arrays, which makes comparing them cheap.
     mutating func leave(
         _ voters: [PeerID], adoptedAt: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?, shared: inout Set<VoterList>
@@ -135,7 +137,7 @@ package struct OpenLists: Hashable, Sendable {
         list.adoptedAt = adoptedAt
         list.closingPlacements = []
         if let votedAt {
-            // A digest can recur once departed members have been purged. Listing it twice would count this peer as two voters.
+            // A placement's digest can recur after departed members are purged. A duplicate would count this peer as two voters.
             if let position = list.votedPlacements.firstIndex(of: placement) {
                 list.votedPlacements.remove(at: position)
                 list.votedAt.remove(at: position)
@@ -149,7 +151,7 @@ package struct OpenLists: Hashable, Sendable {
 
     mutating func dropUnvoted() { lists.removeAll { $0.votedPlacements.isEmpty } }
 
-    /// Records that the `closers` placements replaced these lists (see ``VoterList/closingPlacements``).
+    /// Records that the placements in `closers` replaced these lists (see ``VoterList/closingPlacements``).
     mutating func close(by closers: [UInt64]) {
         for position in lists.indices { lists[position].closingPlacements = closers }
     }

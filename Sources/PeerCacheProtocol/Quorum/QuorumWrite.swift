@@ -16,7 +16,7 @@ package struct QuorumWrite: Sendable {
         case done(Stamp)
         /// Too few voters can respond. If the write already has a stamp, it may have taken effect.
         case noQuorum
-        /// Too many voters can never store this write, so retrying under this placement is pointless.
+        /// So many voters reject this stamp permanently that the write cannot reach a quorum. Do not retry under this placement.
         case unstorable(Stamp)
     }
 
@@ -58,7 +58,7 @@ package struct QuorumWrite: Sendable {
     /// Records that a voter has rejected the write, but may accept a retry.
     package mutating func refused(_ voter: Int) { note(.refused, voter) }
 
-    /// Records that a voter can never store the write, because its watermark has reached the write's stamp and retries reuse that stamp.
+    /// Records that a voter's watermark has reached the write's stamp. Retries reuse that stamp, so the voter can never store the write.
     package mutating func recordUnstorable(_ voter: Int) { note(.unstorable, voter) }
 
     private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }

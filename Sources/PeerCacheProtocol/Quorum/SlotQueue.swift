@@ -5,7 +5,7 @@ struct SlotQueue: Sendable {
     /// The queued slots. Those before `first` have already been fetched.
     private(set) var slots: [Slot] = []
     private var first = 0
-    /// The bucket at which the transfer of the next slot continues.
+    /// The next bucket to fetch from the slot at the head of the queue.
     var bucket = 0
     var call: UInt64?
     var retryAt: Instant?
@@ -22,8 +22,8 @@ struct SlotQueue: Sendable {
         call = nil  // Ignore the batch in flight, because it may no longer match the head of the queue.
     }
 
-    /// Records that a batch finished the first `count` requested slots and stopped at bucket `next`. Ignores dequeued slots.
-    /// - Returns: `false` if the batch made no progress, or reports more slots than were requested.
+    /// Records that a batch finished the first `count` requested slots and stopped at bucket `next`. Slots no longer queued are ignored.
+    /// - Returns: `false` if the batch made no progress, or if `count` exceeds the number of requested slots.
     mutating func finish(_ request: PullRequest, count: Int, next: Int) -> Bool {
         let requested = request.slots
         guard count > 0 || next > request.bucket, count <= requested.count else { return false }

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Decides whether the former voters' responses allow this peer to vote, and which peers it must fetch the slot from first.
+/// Decides from the former voters' responses whether this peer may vote on a slot, and from which peers it must first fetch the slot.
 extension VoterMachine {
     enum Decision {
         case wait
@@ -10,8 +10,8 @@ extension VoterMachine {
         case fetch([PeerID], isFullMerge: Bool)
     }
 
-    /// The peers that voted under one placement, and the known times of their votes. A peer can vote with the same list of voters under
-    /// several placements. `isLast` is true if this placement is the most recent of those.
+    /// The peers that voted under one placement, and the times of their votes if those are known. Several placements can have the same
+    /// voter list. `isLast` is true if this placement is the last one under which the peer voted in this list.
     private struct PlacementVotes {
         let placement: UInt64
         var voters: [PeerID] = []
@@ -20,7 +20,7 @@ extension VoterMachine {
 
     /// A summary of the responses from one list's voters.
     private struct ListSummary {
-        /// The voters that have left the list and still have their data from it.
+        /// The voters that have left the list, and still have the data that they stored while they were in it.
         var left: [PeerID] = []
         var nonVoterCount = 0
         /// The peers in `left` that did vote, grouped by placement.
@@ -41,8 +41,8 @@ extension VoterMachine {
                 discardedAt = peerState.discardedAt(slot)
             }
             guard discardedAt <= own?.adoptedAt ?? 0 else {
-                // The peer seems to have discarded the slot after it joined this list. If the peer still reports the list, that cannot be
-                // true, because a discard drops the list too. In that case ``SlotsSince`` has rounded the discard time up.
+                // The peer's discard time is later than the time at which it joined this list. A real discard also drops the list. So if
+                // the peer still reports the list, ``SlotsSince`` has only rounded the discard time up, and the peer is not counted.
                 if own?.adoptedAt ?? 0 == 0 { summary.discardedCount += 1 }
                 continue
             }
@@ -66,17 +66,18 @@ extension VoterMachine {
     /// Decides whether enough voters have left each old voter list, and which peers to fetch the slot from. The goal is to find every
     /// completed write. Q is the number of voters that must leave a list (``QuorumSizes/sealQuorum(of:)``).
     ///
-    /// Any Q voters of a list together know every write that completed in that list. If Q voters voted under the same placement, they also
-    /// know all earlier writes. Otherwise the older lists must be consulted too, because a peer that never voted may lack earlier writes.
+    /// Together, any Q voters of a list have every write that completed in that list. If Q of them voted under the same placement, they
+    /// also have the writes of older lists. Otherwise the older lists must be consulted too, because a peer that never voted may lack those
+    /// writes.
     ///
     /// A peer discards a slot only after the slot's new voters all have the data and are voting. The peer then reports those new voters.
     ///
-    /// Before a peer votes, it learns the times of all earlier votes (``propagateVoteTimes(_:)``). Clock readings therefore show which list
-    /// came first. A list can be skipped if Q peers voted after the list's time (``VoterList/since``).
+    /// Before a peer votes, it learns the times of all earlier votes (``propagateVoteTimes(_:)``). Its own vote then gets a later time, so
+    /// the times show which list came first. A list can be skipped if Q peers voted after the list's time (``VoterList/since``).
     ///
-    /// There are two attempts. The first counts only each peer's most recent vote, because a peer that voted under several placements may
-    /// have forgotten the lists in between. If that is not enough, the second attempt counts every vote whose time is known. It also
-    /// fetches the slot from Q of the peers that cast those votes, because they had the forgotten lists' data when they voted.
+    /// This method tries twice. The first attempt counts only each peer's most recent vote, because a peer may have forgotten lists that
+    /// came between its votes. If that is not enough, the second attempt counts every vote whose time is known. It also fetches the slot
+    /// from Q of the peers that cast those votes. Those peers had the data of the forgotten lists when they voted.
     func decide(_ slot: Slot) -> Decision {
         let decision = decide(slot, byEarlierVotes: false)
         if case .wait = decision { return self.decide(slot, byEarlierVotes: true) }
@@ -106,8 +107,8 @@ extension VoterMachine {
             hasOpenList = true
             let votedQuorums = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
             for peers in votedQuorums.isEmpty ? [summary.left] : Array(votedQuorums) {
-                // This peer is one of the Q voters, so it can skip the fetch. That is unsafe if the current list has a smaller Q than the
-                // old list, because a future voter might then consult too few of the current voters.
+                // If this peer is one of the Q voters, it can skip the fetch. It must still fetch if the current list has a smaller Q than
+                // the old list, because a future voter might then consult too few of the current voters.
                 if peers.contains(me), quorum <= currentQuorum {
                     isFullMerge = false
                     continue
@@ -122,8 +123,8 @@ extension VoterMachine {
         return hasOpenList ? .fetch(fetchFrom, isFullMerge: isFullMerge) : .noEarlierVotes
     }
 
-    /// Sends the time of the slot's most recent vote, in another seal, to each peer that does not know it yet. After a failure, any of
-    /// those peers may be the only one left that can tell a future voter in which order the votes were cast.
+    /// Tells the other peers when the slot's most recent vote was cast, by sealing them again if they do not know yet. Future voters need
+    /// this time to put the votes in order. Every peer must know it, because the other peers may fail.
     mutating func propagateVoteTimes(_ slot: Slot) {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
         since = max(since, latest)
@@ -138,7 +139,7 @@ extension VoterMachine {
         }
     }
 
-    /// Returns `false` if there are clearly too few responses to decide. It must be cheap, because it runs for each slot of each response.
+    /// Returns `false` if there are clearly too few responses to decide. It runs for each slot of each response, so it must be cheap.
     func mayHaveQuorum(_ slot: Slot) -> Bool {
         let latest = lists[slot.index].lists.reduce(0) { max($0, $1.since) }
         return lists[slot.index].lists.allSatisfy { list in

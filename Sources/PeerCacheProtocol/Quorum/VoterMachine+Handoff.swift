@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Cleans up after a placement change. A peer keeps the entries of a slot that has moved away until all the new voters are voting.
+/// Cleans up after a placement change. If a slot has moved away, this peer keeps the slot's entries until all the new voters are voting.
 extension VoterMachine {
     /// Asks other voters whether they have started voting. When all of a slot's voters have started, this peer drops the slot's old state.
     mutating func query(_ effects: inout [Effect]) {
@@ -21,13 +21,12 @@ extension VoterMachine {
         calls.values.contains { if case .query(peer, _) = $0 { true } else { false } }  // The order does not matter.
     }
 
-    /// The slots for which this peer still has old entries or old voter lists. It drops those when all of the slot's voters are voting.
+    /// The slots for which this peer still has old entries or old voter lists. Both are dropped when all of the slot's voters are voting.
     private var slotsAwaitingCleanup: SlotSet {
         storedSlots.subtracting(assignedSlots).union(slotsWithLists).subtracting(nonVotingSlots).subtracting(handedOffSlots)
     }
 
-    /// Drops a slot's old state if all its voters are voting. This should happen promptly, because every list that is still open at the
-    /// next placement change makes that change slower.
+    /// Drops a slot's old state if all its voters are voting. Call this promptly, because open lists slow down the next placement change.
     /// - Returns: The voters that are not known to be voting yet.
     @discardableResult private mutating func finish(_ slot: Slot, _ effects: inout [Effect]) -> [PeerID] {
         let voters = voters(slot)
@@ -52,8 +51,8 @@ extension VoterMachine {
 
     /// Discards a slot that has moved away, because its new voters now have all of this peer's data.
     ///
-    /// This peer records who the new voters are, so that it can tell other peers where to fetch the data. It no longer needs that record
-    /// when it votes on the slot again. A newer record replaces it when the slot moves again and all of the next voters are voting.
+    /// This peer records who the new voters are, so that it can tell other peers where to fetch the data. The record is needed until this
+    /// peer votes on the slot again. If the slot moves on to other peers, the record is replaced when all of those peers are voting.
     private mutating func discard(_ slot: Slot, _ effects: inout [Effect]) {
         lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])
         slotsWithLists.insert(slot)

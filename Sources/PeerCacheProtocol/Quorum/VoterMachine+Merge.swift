@@ -1,9 +1,9 @@
 internal import PeerCacheCore
 
 /// Fetches a slot's entries and eviction watermarks from its former voters. Suppose that voter A has an entry and voter B does not. If B's
-/// watermark has reached the entry's stamp, B may have dropped a newer entry for the key, so this peer discards the entry from A.
+/// watermark has reached the entry's stamp, B may have dropped a newer entry for the key. This peer then discards A's entry.
 extension VoterMachine {
-    /// Fetches the slot from these peers. This peer starts voting once it has merged the data of all of them.
+    /// Fetches the slot from these peers. This peer starts voting after it has merged the data from all of them.
     mutating func fetch(_ slot: Slot, from peers: [PeerID]) {
         if peers.isEmpty { return vote(slot) }
         sourcesLeft[slot.index] = UInt8(clamping: peers.count)

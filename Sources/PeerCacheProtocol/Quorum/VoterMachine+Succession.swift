@@ -4,7 +4,7 @@ internal import PeerCacheCore
 extension VoterMachine {
     // MARK: Sending seals
 
-    /// Repeats the seals for slots whose known lists have changed. Responses to the earlier seals no longer count.
+    /// Sends the seals for these slots again, because their voter lists have changed. Responses to the earlier seals no longer count.
     mutating func listsChanged(_ slots: SlotSet) {
         if slots.isEmpty { return }
         responses.updateAll { _, peerState in peerState.sealed.subtract(slots) }
@@ -31,7 +31,7 @@ extension VoterMachine {
         return present.filter { peer in current.contains(peer) || open.contains { $0.voters.contains(peer) } }
     }
 
-    /// Returns the delay between two rounds of seals. It grows while this peer cannot vote, because the voters may be permanently lost.
+    /// Returns the delay between rounds of seals. The delay grows while this peer cannot vote, because the former voters may never return.
     func resealDelay(_ shortest: Duration) -> Duration { max(shortest, min((now - placementChangedAt) / 8, shortest * 16)) }
 
     /// Repeats the seals periodically, because a peer that was not voting when it responded may be voting now.
@@ -41,7 +41,7 @@ extension VoterMachine {
         guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
         resealCount += 1
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
-            // In every eighth round, seal all members, because the voters that we know of may be unaware of some earlier lists.
+            // In every eighth round, seal all members. Some of them may know of old lists that the usual recipients do not know.
             for peer in resealCount % 8 == 0 ? present : recipients(slot) { pendingSeals.insert(slot, for: peer) }
         }
     }
@@ -49,7 +49,7 @@ extension VoterMachine {
     mutating func sendSeals(_ effects: inout [Effect]) {
         for peer in pendingSeals.keys {
             guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = pendingSeals[peer] else { continue }
-            // Send one seal at a time. Any response can change the lists and require a new seal, so waiting combines many changes into one.
+            // Wait for the peer's pending response. Any response can change the lists, and one later seal can cover many such changes.
             if isSealing(peer) { continue }
             for part in slots.subtracting(voting).intersection(assignedSlots).slots.slices(of: Seal.slotsMax) {
                 var groups = ListGroups()
@@ -115,7 +115,7 @@ extension VoterMachine {
 
     // MARK: Voting
 
-    /// If enough peers have responded, starts voting on the slot or fetches the data that is needed first.
+    /// Starts voting on the slot if enough peers have responded. If this peer lacks data, it starts fetching that data first.
     mutating func evaluate(_ slot: Slot, _ effects: inout [Effect]) {
         guard assignedSlots.contains(slot), !voting.contains(slot), sourcesLeft[slot.index] == 0 else { return }
         let all = voters(slot)
@@ -138,7 +138,7 @@ extension VoterMachine {
             return fetch(slot, from: peers)
         case .noEarlierVotes: break
         }
-        // Fetch from the peers that are already voting. They have made the same decision, and have every entry.
+        // Fetch from the peers that are already voting. They also found no earlier votes, so they have every entry.
         if !voters.isEmpty, previouslyVotedSlots.contains(slot) { return fetch(slot, from: voters) }
         // Start the slot empty if all members confirm that no earlier list has a completed write.
         guard !previouslyVotedSlots.contains(slot) || !lists[slot.index].isEmpty, present.count + 1 >= configuration.minimumPeers,
@@ -165,7 +165,7 @@ extension VoterMachine {
         pendingSeals.updateAll { _, slots in slots.remove(slot) }
     }
 
-    /// If `resetAfter` is set, gives up on the former voters of slots that have been unavailable for that long, and restarts them empty.
+    /// Restarts slots empty if they have been unavailable for longer than `resetAfter`. This peer stops waiting for their former voters.
     mutating func resetUnavailableSlots(_ effects: inout [Effect]) {
         guard let resetAfter = configuration.resetAfter, nonVotingCount > 0, now - placementChangedAt >= resetAfter,
             present.count + 1 >= configuration.minimumPeers, responses.count + 1 >= configuration.minimumPeers

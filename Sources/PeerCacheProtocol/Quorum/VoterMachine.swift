@@ -1,11 +1,11 @@
 package import PeerCacheCore
 
 /// Decides when this peer may vote on the slots of strict caches (`Protocol.md, "Voters of strict caches"`). To *vote* on a slot is to
-/// serve its reads and writes. After a placement change, this peer first *seals* the former voters, which makes them stop voting. It starts
-/// to vote once too few former voters remain to form a quorum, and it has merged their data.
+/// serve its reads and writes. After a placement change, this peer *seals* the former voters, which makes them stop voting. When too few of
+/// them remain to form a quorum, this peer merges their data and starts to vote.
 ///
-/// This is a pure state machine, with one instance per peer and ``QuorumSizes``. It is based on the reconfiguration protocol of Viewstamped
-/// Replication (Liskov and Cowling, 2012), but runs separately for each slot and has no leader.
+/// This is a pure state machine. Each peer has one for every ``QuorumSizes`` in use. It is based on the reconfiguration protocol of
+/// Viewstamped Replication (Liskov and Cowling, 2012), but runs separately for each slot and has no leader.
 package struct VoterMachine: Sendable {
     package let quorumSizes: QuorumSizes
     let me: PeerID
@@ -14,9 +14,8 @@ package struct VoterMachine: Sendable {
     package internal(set) var placement = Placement.empty
     /// The clock reading at which this peer switched to the current placement.
     var adoptedAt: UInt64 = 0
-    /// The time that this peer reports for the current placement, so that future voters can tell in which order the placements came. It
-    /// starts at `adoptedAt`. This peer raises it if a seal carries a higher time, or if some peer voted under an old placement at a higher
-    /// clock reading.
+    /// The clock reading that this peer reports for the current placement. Future voters use it to put the placements in order. It starts
+    /// at `adoptedAt`, and rises if this peer sees a higher reading in a seal or in a vote under an old placement.
     var since: UInt64 = 0
     /// The clock reading at which this peer most recently started voting on a slot under the current placement.
     var votedAt: UInt64 = 0
@@ -27,14 +26,13 @@ package struct VoterMachine: Sendable {
     package internal(set) var voting = SlotSet()
     /// The slots for which this peer has received a seal. The seal's sender may already be voting on them under the current placement.
     var sealedByOthers = SlotSet()
-    /// For each slot, the voters that it had under earlier placements. A list is *open* while its voters may still form a quorum. This peer
-    /// keeps closed lists too until all current voters are voting, because it must report them to the voters that are still waiting.
+    /// For each slot, its voter lists from earlier placements. A list is *open* while its voters may still form a quorum. Closed lists are
+    /// kept until all current voters are voting, because this peer must report them to any voter that is still waiting.
     package var lists: [OpenLists]
-    /// The slots for which this peer fetched the data of all earlier voters before it started voting. It has every earlier write to them.
+    /// The slots for which this peer has every earlier write, because it fetched the data of all earlier voters before it started voting.
     var fullyMergedSlots = SlotSet()
-    /// The slots that have entries in ``lists``.
     var slotsWithLists = SlotSet()
-    /// The slots that have moved to other peers, all of which have confirmed that they are voting.
+    /// The slots that have moved to other peers, if all of those peers have confirmed that they are voting.
     var handedOffSlots = SlotSet()
     package internal(set) var storedSlots = SlotSet()
     /// For each slot, the clock reading at which this peer last discarded it, or zero.
@@ -54,16 +52,16 @@ package struct VoterMachine: Sendable {
     var retryAt = SortedMap<PeerID, Instant>()
     var resealAt: Instant?
     var resealCount = 0
-    /// Whether this peer has stopped waiting for voters that have not responded under this placement.
+    /// Whether `voterWaitTime` has passed under this placement, so that this peer no longer waits for every voter to respond.
     var hasStoppedWaiting = false
 
     /// The slots that will be added to ``fullyMergedSlots`` when their fetch has finished.
     var pendingFullMerges = SlotSet()
     var sources = SortedMap<PeerID, SlotQueue>()
-    /// For each slot, the number of sources that remain to be fetched. Zero means that no fetch is in progress.
+    /// For each slot, the number of peers from which it must still be fetched. Zero means that no fetch is in progress.
     var sourcesLeft: [UInt8]
 
-    /// The time of the next poll that asks other voters whether they are voting, so that old lists and entries can be dropped.
+    /// When to next ask the other voters whether they are voting. Old lists and entries can be dropped when all of them are.
     var queryAt: Instant?
 
     var calls: [CallID: Call] = [:]  // No result depends on the iteration order.
@@ -78,7 +76,7 @@ package struct VoterMachine: Sendable {
         var empty = SlotSet()
         /// The highest ``SealResponse/since`` that the peer has sent.
         var since: UInt64 = 0
-        /// The times at which the peer discarded slots, from its latest response about each slot.
+        /// The times at which the peer discarded slots. Each slot's time comes from the peer's latest response about that slot.
         var times: [(slots: SlotSet, discardTimes: [SlotsSince])] = []
         /// The voter lists that the peer has belonged to. There may be hundreds, so they are looked up by ``VoterList/votersSum``. The
         /// dictionary is never iterated.
@@ -100,7 +98,7 @@ package struct VoterMachine: Sendable {
             let sum = open.list.votersSum
             var same = reportedLists.removeValue(forKey: sum) ?? []
             for position in same.indices where same[position].list.voters == open.list.voters {
-                // Remove the slots individually, because most lists have far fewer slots than a `SlotSet` has words.
+                // Remove the slots one by one. Most lists have few slots, so this is faster than subtracting a whole `SlotSet`.
                 for slot in open.slots { same[position].slots.remove(slot) }
             }
             same.removeAll { $0.slots.isEmpty }
@@ -159,7 +157,7 @@ package struct VoterMachine: Sendable {
 
     var nonVotingSlots: SlotSet { assignedSlots.subtracting(voting) }
 
-    /// The number of slots that have moved away and whose new voters are not all voting yet. This is linear in the number of slots.
+    /// The number of slots that have moved away and are waiting for their new voters to start. This takes time linear in the slot count.
     package var pendingHandoffCount: Int {
         placement.isEmpty ? 0 : storedSlots.subtracting(assignedSlots).count  // An empty placement has no peer to hand off to.
     }
@@ -224,7 +222,7 @@ package struct VoterMachine: Sendable {
         for slot in configuration.slots where assignedSlots.contains(slot) { reconsider(slot, &effects) }
     }
 
-    /// Leaves the slot's current voter list. The list is recorded as open if this peer voted in it, or if another peer may have.
+    /// Leaves the slot's current voter list. The list is recorded as open if this peer voted in it, or if another peer may have done so.
     private mutating func leave(_ slot: Slot, closers: [UInt64], shared: inout Set<VoterList>) {
         let isVoting = voting.contains(slot)
         if isVoting {
@@ -240,7 +238,7 @@ package struct VoterMachine: Sendable {
 
     // MARK: Responding to seals
 
-    /// Responds to a seal. Returns `nil` if the placements differ or a slot would exceed `listsMax`. The sender then retries later.
+    /// Responds to a seal. Returns `nil` if the placements differ or a slot would have too many lists. The sender then retries later.
     package mutating func answer(_ seal: Seal) -> SealResponse? {
         guard seal.placement == placement.digest else { return nil }
         var response = SealResponse(voting: voting.intersection(seal.slots))
@@ -260,7 +258,7 @@ package struct VoterMachine: Sendable {
         return response
     }
 
-    /// Records the seal's voter lists, and that the sender may start voting soon. Returns `false` if a slot would exceed `listsMax`.
+    /// Records the seal's voter lists, and notes that its sender may start voting. Returns `false` if a slot would have too many lists.
     private mutating func recordSeal(_ seal: Seal) -> Bool {
         for open in seal.lists {
             for slot in open.slots where lists[slot.index].lists.count >= configuration.listsMax {

@@ -14,7 +14,7 @@ extension VoterMachine {
     package enum Request: Sendable {
         /// Asks the peer to stop voting under all earlier placements.
         case seal(Seal)
-        /// Fetches and applies a transfer batch. Drops each local entry that the source lacks and that is below the source's watermark.
+        /// Fetches and applies a transfer batch. A local entry is dropped if the source lacks it and has a watermark above its stamp.
         case pull(PullRequest)
     }
 
@@ -37,12 +37,12 @@ extension VoterMachine {
         case call(CallID, Request, to: PeerID)
         /// Exchange member lists with this peer.
         case synchronize(PeerID)
-        /// Restart the slot by dropping all its entries and raising its eviction watermarks above every stamp.
+        /// Restart the slot. Drop all its entries, and raise its eviction watermarks above every existing stamp.
         case reset(Slot)
     }
 }
 
-/// A request by which a new voter fences other peers, which then stop voting under all earlier placements.
+/// A request from a new voter that makes the receiver stop voting under all earlier placements.
 package struct Seal: Hashable, Sendable {
     /// The maximum number of slots per seal. It is limited because the receiver does no other work while it builds the response.
     package static let slotsMax = 1_024
@@ -51,7 +51,7 @@ package struct Seal: Hashable, Sendable {
     package var slots: SlotSet
     /// The old voter lists that may still form a quorum, as far as the sender knows.
     package var lists: [OpenList]
-    /// The sender's time for this placement (``VoterList/since``). Future voters use it to tell in which order the placements came.
+    /// The sender's clock reading for this placement (``VoterList/since``). Future voters use it to put the placements in order.
     package var since: UInt64
     /// Whether the sender only wants ``SealResponse/voting``. A query does not fence the receiver.
     package var isQuery: Bool
@@ -77,11 +77,11 @@ package struct SealResponse: Hashable, Sendable {
     package var lists: [OpenList]
     /// The times at which the peer last discarded these slots.
     package var discardTimes: [SlotsSince]
-    /// The responding peer's time for this placement (``VoterList/since``). Older versions of the library send zero.
+    /// The responding peer's clock reading for this placement (``VoterList/since``). Older versions of the library send zero.
     package var since: UInt64 = 0
-    /// The slots on which, as far as the peer knows, a vote was cast under an earlier placement.
+    /// The slots for which the peer knows of a vote under an earlier placement.
     package var previouslyVoted = SlotSet()
-    /// The slots that the peer started empty, having found no earlier vote. Other peers may still start these slots empty too.
+    /// The slots that the peer started empty because it found no earlier vote. Other peers are still allowed to start them empty too.
     package var bootstrapped = SlotSet()
     /// The slots for which the peer has no data.
     package var empty = SlotSet()
@@ -93,14 +93,14 @@ package struct SealResponse: Hashable, Sendable {
 
 /// The intervals and limits of a ``VoterMachine``.
 package struct VoterConfiguration: Hashable, Sendable {
-    /// The minimum cluster size for bootstrapping. A slot starts empty if none of the members knows of an earlier vote on it.
+    /// The cluster size that is needed to start a slot empty. A slot starts empty if no member knows of an earlier vote on it.
     package var minimumPeers: Int
     /// The time after which an unavailable slot restarts empty. If it is `nil`, the slot stays unavailable.
     package var resetAfter: Duration?
     /// The delay before a failed request is retried.
     package var retryAfter: Duration = .milliseconds(100)
-    /// How long a peer waits after a placement change for all voters to respond, before it settles for a quorum. Members often join in
-    /// quick succession, and voting in each short-lived list would make more work for the voters that come later.
+    /// How long a peer waits for all voters to respond after a placement change. After this time, a quorum is enough. Members often join in
+    /// quick succession. Without the wait, the peer would vote in many short-lived lists, and later voters would have more work to do.
     package var voterWaitTime: Duration = .milliseconds(300)
     /// The interval between seals while this peer is waiting to vote. It gradually backs off to `16 * sealInterval`.
     package var sealInterval: Duration = .milliseconds(250)
@@ -108,7 +108,7 @@ package struct VoterConfiguration: Hashable, Sendable {
     package var queryInterval: Duration = .milliseconds(500)
     /// The maximum number of open voter lists per slot. If a response would exceed the limit, the seal is sent again later.
     package var listsMax = 64
-    /// The slots that the machine manages. Only simulations with a few keys use fewer than all.
+    /// The slots that the machine manages. Only simulations use a smaller range, because they have few keys.
     package var slotRange = 0..<Slot.count
 
     package init(minimumPeers: Int) { self.minimumPeers = minimumPeers }

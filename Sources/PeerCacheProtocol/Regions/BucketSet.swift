@@ -3,14 +3,13 @@ package import PeerCacheCore
 /// A set of buckets, stored as a 16 KiB bitmap. It describes the buckets to invalidate in another region.
 package struct BucketSet: Hashable, Sendable {
     package static let byteCount = BucketIndex.perSlot * SlotSet.byteCount
-    /// One set of slots for each position that a bucket can have within its slot.
+    /// Element `i` holds the slots whose `i`-th bucket is in this set.
     private var slots = [SlotSet](repeating: SlotSet(), count: BucketIndex.perSlot)
 
     package init() {}
 
     package init(_ buckets: some Sequence<BucketIndex>) { for bucket in buckets { insert(bucket) } }
 
-    /// Decodes a set. Returns `nil` unless there are exactly ``byteCount`` bytes.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count == Self.byteCount else { return nil }
         for offset in slots.indices {

@@ -1,20 +1,20 @@
 package import PeerCacheCore
 
-/// Tracks the buckets that must be invalidated as a whole in another region, because it is not known which of their keys were written. Each
-/// bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database. All times
-/// are milliseconds.
+/// Tracks the buckets that another region must invalidate completely, because this peer does not know which of their keys were written.
+/// Each bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database. All
+/// times are milliseconds.
 package struct DirtyBuckets: Sendable {
     private var pending = BucketSet(), nextRepeat = BucketSet(), laterRepeat = BucketSet()
-    /// The time at which the first bucket was added to ``pending``, and the times at which `nextRepeat` and `laterRepeat` are due.
+    /// `pendingSince` is the time at which the first bucket was added to ``pending``. The other two say when the repeats are due.
     private var pendingSince: Int64 = 0, nextRepeatAt = Int64.max, laterRepeatAt = Int64.max
-    /// The buckets in flight. `new` has those sent for the first time, and `old` has the repeats.
+    /// The buckets in flight. Those in `new` are being sent for the first time, and those in `old` for the second time.
     private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
-    /// The longest wait before a bucket's second invalidation. Up to this limit, the wait grows with the first invalidation's delay.
+    /// A bucket's second invalidation waits longer if its first invalidation was late. This is the limit on that wait.
     package static let maxRepeatDelay: Int64 = 600_000
 
     package init() {}
 
-    /// The time at which the oldest bucket that still needs its first invalidation was added, or `nil` if there is none.
+    /// The time at which the oldest dirty bucket was added, or `nil` if no bucket is dirty (see ``isDirty(_:)``).
     package var oldest: Int64? { inFlight.flatMap { $0.new.isEmpty ? nil : $0.since } ?? (pending.isEmpty ? nil : pendingSince) }
 
     /// All buckets that still need a first or second invalidation.

@@ -1,9 +1,9 @@
 package import PeerCacheCore
 
-/// Tracks the buckets in which this replica received writes in the last 15 to 30 seconds, and the slots that changed owners. If an owner
-/// dies before it has sent its invalidations to other regions, the replicas invalidate these buckets instead. All times are milliseconds.
+/// Tracks the buckets in which this replica received writes in the last 15 to 30 seconds, and the slots that changed owners. An owner may
+/// die before it has sent its invalidations to other regions. Its replicas then invalidate these buckets there. All times are milliseconds.
 package struct RecentReplicatedWrites: Sendable {
-    /// How long one generation of records collects writes. It exceeds the time needed to declare an unresponsive peer dead.
+    /// How often a new generation of records begins. This is longer than it takes to declare an unresponsive peer dead.
     package static let keepFor: Int64 = 15_000
     private struct Generation {
         var buckets = BucketSet()
@@ -24,8 +24,8 @@ package struct RecentReplicatedWrites: Sendable {
     /// Whether the slot recently had another owner, which may have written to it just before the move.
     package func hasMoved(_ slot: Slot) -> Bool { [latest.moved, previous.moved].contains { $0.values.contains { $0.contains(slot) } } }
 
-    /// Returns the buckets that may have been written by owners that have left. This includes slots that moved to a new owner before this
-    /// peer noticed the departure. Each owner's buckets are returned only once.
+    /// Returns the buckets that departed owners may have written to. This includes the buckets of slots that moved to a new owner before
+    /// this peer noticed the departure. Each owner's buckets are returned only once.
     package mutating func takeBucketsOfDepartedOwners(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
         for part in [latest.moved, previous.moved] {
@@ -38,7 +38,8 @@ package struct RecentReplicatedWrites: Sendable {
     }
 
     /// Drops the older generation when it has expired.
-    /// - Parameter keepsRecords: Whether to drop nothing. Pass `true` while a region is unreachable, because older writes are unsent too.
+    /// - Parameter keepsRecords: Whether to keep all records. Pass `true` while a region is unreachable, because it may lack older writes
+    ///   too.
     package mutating func tick(at now: Int64, keepsRecords: Bool) {
         if keepsRecords { rotatedAt = now }
         guard now - rotatedAt >= Self.keepFor else { return }

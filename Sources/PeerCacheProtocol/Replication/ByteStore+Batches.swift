@@ -1,11 +1,11 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// The information about caches and the placement that the store needs in order to apply a transfer batch from another peer.
+/// What the store must know about the caches and the placement to apply a transfer batch from another peer.
 package struct BatchContext {
     /// Returns the local cache with this name. Entries of unknown caches are skipped.
     package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
-    /// Whether this peer is a replica of the slot for the cache.
+    /// Whether this peer stores this cache's entries in this slot.
     package var isReplica: (CacheIndex, Slot) -> Bool
     /// Whether the sender's data is authoritative for the cache. If it is not, this peer ignores the sender's watermarks, and keeps local
     /// entries that the sender lacks.
@@ -32,8 +32,8 @@ package struct BatchContext {
         accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.stamp) }
     }
 
-    /// Returns the per-cache watermarks that the sender includes for caches that it is still fetching. Returns none if this peer is
-    /// fetching as a voter, because voters use the bucket's watermark, which is at least as high.
+    /// Returns the batch's per-cache watermarks. The sender includes one for each cache that it is still fetching. A voter gets an empty
+    /// result, because voters use the bucket's watermark, which is at least as high as the per-cache ones.
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !evictsUnknownCaches else { return [:] }
         return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
@@ -41,14 +41,14 @@ package struct BatchContext {
         }
     }
 
-    /// Returns the highest stamp among the bucket's entries of unknown caches.
+    /// Returns the highest stamp of any entry in the bucket that belongs to an unknown cache.
     fileprivate func highestUnknownCacheStamp(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> Stamp {
         guard evictsUnknownCaches else { return .zero }
         return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
     }
 
-    /// Returns the bucket's entries that this peer should store, oldest first. The order matters because an entry that expires or is
-    /// evicted on arrival raises the watermark, and the watermark would then reject older entries.
+    /// Returns the bucket's entries that this peer should store, oldest first. An entry may expire or be evicted as soon as it is stored,
+    /// which raises the watermark. If older entries came after it, the watermark would reject them.
     func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [(entry: WireEntry, id: KeyID)] {
         bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
             guard let cache = caches[entry.cache], isReplica(cache, Slot(containing: bucket.index)) else { return nil }
@@ -68,7 +68,8 @@ package struct TransferBatchResult {
         package var key: OwnedKey
         package var stamp: Stamp
         package var version: UInt64
-        /// The time to live, measured from the stamp, or `nil` for none. It is kept here because fetching an expired value omits it.
+        /// The time to live, measured from the stamp, or `nil` for none. It is saved here because the value is fetched later, and that
+        /// response has no time to live if the value has expired.
         package var ttlMilliseconds: UInt64?
     }
 
@@ -76,19 +77,19 @@ package struct TransferBatchResult {
         var bucket: BucketIndex
         var stamp: Stamp
         var cacheWatermarks: (CacheIndex) -> Stamp
-        /// The local tombstones that the watermark replaces.
+        /// The local tombstones to discard after the watermark has been raised.
         var tombstones: [LocalEntry] = []
     }
 
-    /// The number of requested slots that are finished, and the bucket at which the next slot continues.
+    /// `slots` is the number of requested slots that are finished. `next` is the first bucket that is still missing from the next slot.
     package var slots = 0
     package var next = 0
     package var bytes = 0
     /// The newer values that were too large for the batch, and must be fetched individually.
     package var deferred: [Deferred] = []
-    /// The watermarks to raise with ``ByteStore/raiseWatermark(_:)`` once the deferred values have arrived.
+    /// The watermarks to raise with ``ByteStore/raiseWatermark(_:)`` after the deferred values have arrived.
     package var watermarks: [PendingWatermark] = []
-    /// The number of items that were rejected because of a future stamp or a wrong slot.
+    /// The number of entries and buckets that were rejected, because they had a stamp too far in the future or were in the wrong slot.
     package var refused = 0
 }
 
@@ -96,8 +97,8 @@ extension ByteStore {
     /// Builds the batch for a pull request, reading each bucket atomically. The batch ends before the first slot that this store lacks.
     /// Returns `nil` if the store lacks the first requested slot.
     /// - Parameters:
-    ///   - withExpired: Whether to include expired values, because the requester keeps them too.
-    ///   - since: The clock reading below which entries are omitted, because the requester already has them.
+    ///   - withExpired: Whether to include expired values. Pass `true` if the requester keeps expired values.
+    ///   - since: Entries that are older than this clock reading are omitted, because the requester already has them.
     ///   - name: Returns a cache's name on the wire.
     package func transferBatch(
         _ request: PullRequest, now: Tick, withExpired: Bool = false, since: UInt64 = 0, name: (CacheIndex) -> [UInt8]
@@ -110,7 +111,7 @@ extension ByteStore {
         return batch.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
     }
 
-    /// Returns the number of finished slots, and the bucket at which the next slot continues.
+    /// Returns the values for ``TransferBatchResult/slots`` and ``TransferBatchResult/next``.
     private func fill(
         _ batch: inout BatchBuilder, _ request: PullRequest, now: Tick, withExpired: Bool, since: UInt64, name: (CacheIndex) -> [UInt8]
     ) -> (slots: Int, next: Int)? {
@@ -158,11 +159,11 @@ extension ByteStore {
         }
     }
 
-    /// Merges a requested batch, keeping the newer entry for each key. Then raises each bucket's watermark to the sender's, so that an
-    /// entry which the sender has dropped is rejected here too if it arrives late.
+    /// Merges a requested batch, keeping the newer entry for each key. Then raises each bucket's watermark to the sender's watermark. If
+    /// the sender has dropped an entry and that entry arrives here late, the watermark rejects it.
     /// - Parameters:
-    ///   - request: The request. Buckets of other slots are rejected.
-    ///   - isPossiblyStale: Whether to drop each local entry that the sender lacks and that is older than the sender's watermark.
+    ///   - request: The request that the batch answers. Buckets of slots that were not requested are rejected.
+    ///   - isPossiblyStale: If true, a local entry is dropped if the sender lacks it and has a watermark above its stamp.
     package func merge(
         _ batch: UnsafeRawBufferPointer, request: PullRequest, isPossiblyStale: Bool, _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
@@ -207,7 +208,7 @@ extension ByteStore {
     }
 
     /// Returns the buckets whose summaries differ from the local ones. Buckets that cannot be compared count as equal.
-    /// - Parameter isCompared: Whether to include a cache's entries in a slot.
+    /// - Parameter isCompared: Returns whether to compare the entries that a cache has in a slot.
     package func differences(
         from others: [BucketSummary], now: Tick, isComplete: (Slot) -> Bool, isCompared: (CacheIndex, Slot) -> Bool = { _, _ in true }
     ) -> [BucketIndex] {
@@ -219,8 +220,8 @@ extension ByteStore {
     }
 
     /// Repairs a bucket by taking the newer entries from another replica's batch.
-    /// - Parameter send: Called with each local entry that the other replica needs. That replica has either an older entry, or no entry and
-    ///   a lower watermark. The content is the tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
+    /// - Parameter send: Called with each local entry that is newer than the other replica's entry, or than its watermark if it has no
+    ///   entry. The last argument holds the tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
     package func repair(
         _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, _ context: BatchContext,
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void

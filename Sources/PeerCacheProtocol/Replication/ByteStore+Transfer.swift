@@ -8,9 +8,9 @@ extension ByteStore {
 
     /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
     ///
-    /// If both sides of a partition wrote a key, the diverged side's value is dropped, because it may be based on a false miss. A
-    /// reloadable cache drops the established side's value too if that value is older. The diverged side may have invalidated it before
-    /// reloading.
+    /// If both sides of a partition wrote a key, the diverged side's value is dropped. That side may have computed its value after a miss
+    /// on a key that did exist. A reloadable cache also drops the established side's value if it is the older of the two, because the
+    /// diverged side may have invalidated that value.
     /// - Parameters:
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
     ///   - isReloadable: Returns whether a cache's values come from a data source.
@@ -45,7 +45,7 @@ extension ByteStore {
             let tombstones = discardReplacedEntries(of: bucket.index, by: entries, watermark: watermark, mode, isReloadable, context)
             let deferredBefore = result.deferred.count
             for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
-                // Raise the watermark over an invalidated entry, because a later step of the takeover may offer that entry again.
+                // A later step of the takeover may deliver an invalidated entry again, so raise the watermark to reject it.
                 if isInvalidated { raiseWatermark(for: id, to: entry.stamp) } else { merge(entry, id, context, &result) }
             }
             let pending = TransferBatchResult.PendingWatermark(
@@ -53,7 +53,7 @@ extension ByteStore {
             if result.deferred.count > deferredBefore { result.watermarks.append(pending) } else { raiseWatermark(pending) }
         }
 
-        // A batch omits the buckets that are empty at its sender.
+        // The sender omits its empty buckets from a batch. The local entries in those buckets must be replaced too.
         for (position, slot) in request.slots.enumerated() where position <= result.slots {
             guard let mode = modes[slot], mode.isReplacement, !isEmpty(slot) else { continue }
             let covered = BucketIndex.all(of: slot).prefix(position == result.slots ? result.next : BucketIndex.perSlot)
@@ -64,8 +64,8 @@ extension ByteStore {
         return result
     }
 
-    /// Whether a value read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid. The source may have missed a removal that this
-    /// store has. The check also uses watermarks, so it can reject a value that the transfer would keep.
+    /// Whether a value that was read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid. The source may have missed a removal
+    /// that this store knows about. This check also uses watermarks, so it can reject a value that the transfer itself would keep.
     package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
         guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
         return entryInfo(id, key)?.stamp == stamp || wouldAccept(id, key, stamp: stamp, version: version)
@@ -93,7 +93,7 @@ extension ByteStore {
         }
     }
 
-    /// Removes a key of a reloadable cache that both sides of a partition wrote. Versioned caches compare source versions instead.
+    /// Removes a key that both sides of a partition wrote. This is for reloadable caches. Versioned caches compare source versions instead.
     private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
         let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
         _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keep, now: context.now)
@@ -101,8 +101,9 @@ extension ByteStore {
 
     // MARK: Invalidations in versioned caches
 
-    // In a versioned cache, an invalidation leaves no tombstone and only raises the watermark. So if the diverged side lacks an entry and
-    // its watermark is above the entry's stamp, it may have invalidated that entry. Dropping the entry is safe, because it can be reloaded.
+    // In a versioned cache, an invalidation leaves no tombstone and only raises the watermark. Suppose that the diverged side lacks an
+    // entry, and has a watermark above the entry's stamp. It may then have invalidated the entry. Such an entry is dropped, which is safe
+    // because it can be reloaded.
 
     /// Drops the local entries that the batch's sender may have invalidated while it was on the diverged side of a partition.
     private func dropInvalidated(
@@ -117,7 +118,7 @@ extension ByteStore {
         }
     }
 
-    /// Whether this peer, on the diverged side of a partition, may have invalidated an entry that the established side has sent.
+    /// Whether this peer may have invalidated the entry. This peer is on the diverged side, and the entry comes from the established side.
     private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID) -> Bool {
         guard isVersioned(id.cache), entry.kind != .tombstone, entryInfo(id, entry.key.bytes) == nil else { return false }
         return entry.stamp < invalidationWatermark(of: id)
@@ -134,9 +135,9 @@ extension ByteStore {
         return local
     }
 
-    /// Discards the bucket's local values that the sender's copy replaces.
-    /// - Returns: The tombstones to discard after applying the sender's watermark. If they stayed, the store would check new writes against
-    ///   the tombstone instead of the watermark, and could accept a write that is older than the watermark.
+    /// Discards the local values in this bucket that are replaced by the sender's data.
+    /// - Returns: The tombstones to discard after applying the sender's watermark. If a tombstone stayed, the store would check writes to
+    ///   its key against the tombstone instead of the watermark. It could then accept a write that is older than the watermark.
     @discardableResult
     private func discardReplacedEntries(
         of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp, _ mode: BatchMode,
@@ -151,10 +152,10 @@ extension ByteStore {
         var tombstones: [LocalEntry] = []
         for entry in local where context.isSourceAuthoritative(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
             let cache = entry.id.cache, isListed = sourceEntries[entry.key] != nil
-            // If the sender lacks the key and its watermark has reached our stamp, the sender may have dropped a newer entry.
+            // If the sender lacks the key and its watermark has reached the local entry's stamp, it may have dropped a newer entry.
             let isPossiblyCurrent = isListed || entry.stamp > watermark(cache)
             // Keep a tombstone that may be current, so that the removal survives the merge. In a versioned cache, keep every tombstone,
-            // because a watermark cannot replace its source version.
+            // because a tombstone has a source version and a watermark does not.
             if entry.isRemoval {
                 if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
                 continue

@@ -1,14 +1,14 @@
 package import PeerCacheCore
 package import PeerCacheMembership
 
-/// Decides whether this peer is in contact with its cluster, and so may serve the slots that it owns (`Protocol.md, "Ownership lease"`).
+/// Decides whether this peer may serve the slots that it owns. It must be in contact with its cluster (`Protocol.md, "Ownership lease"`).
 ///
-/// The peer regularly asks a set of voters whether they still count it as a member, and holds the lease while a majority has recently said
-/// so. The lease is shorter than the time that the failure detector needs to declare an unresponsive peer dead. A paused or partitioned
-/// owner has therefore stopped serving before another peer replaces it.
+/// The peer regularly asks a set of members, the *voters*, whether they still count it as a member. It holds the lease if a majority has
+/// recently said yes. The lease expires sooner than the failure detector can declare an unresponsive peer dead. A paused or partitioned
+/// owner therefore stops serving before another peer replaces it.
 ///
-/// Writes need a more recent renewal than reads, because a peer whose port refuses connections is declared dead much sooner. That can
-/// happen to a live peer if a firewall rejects the connections.
+/// A peer is declared dead much sooner if its port refuses connections. That can happen to a live peer if a firewall rejects the
+/// connections. Writes therefore need a more recent renewal than reads do.
 ///
 /// This is a pure state machine. All times are monotonic nanoseconds.
 package struct OwnershipLease: Sendable {
@@ -26,13 +26,13 @@ package struct OwnershipLease: Sendable {
     }
 
     private struct Voter: Sendable {
-        /// The time at which the latest acknowledged renewal was sent.
+        /// The time at which this peer sent the latest renewal that the voter has acknowledged.
         var renewedAt: Int64
-        /// The time at which this peer learned that the member was declared dead because it stopped responding.
+        /// The time at which this peer learned of the voter's death. It is set only if the voter was declared dead for not responding.
         var lostAt: Int64?
     }
 
-    /// The maximum number of voters, which bounds the renewals in a large cluster. The members with the lowest IDs vote.
+    /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
     package static let maxVoters = 15
     private static let never = Int64.min / 2
 
@@ -40,8 +40,8 @@ package struct OwnershipLease: Sendable {
     private let duration: Int64
     private let writeDuration: Int64
     private let isolationTimeout: Int64
-    /// The members from which a majority is needed. An unresponsive member is removed only while the lease is held. Otherwise each side of
-    /// a partition would drop the other side's members until it had a majority of its own.
+    /// The members that count toward the majority. An unresponsive member is removed only while this peer holds the lease. Otherwise each
+    /// side of a partition would keep removing the other side's members until it had a majority of its own.
     private var members = SortedMap<PeerID, Voter>()
     private var hasJoined = false
     private var isIsolated = false
@@ -53,13 +53,14 @@ package struct OwnershipLease: Sendable {
     /// The time at which the lease lapses unless it is renewed.
     private var expiry = never
     private var handledGeneration: UInt64 = 0
-    /// The generation that began after the latest long pause.
+    /// The value of ``generation`` just after this peer last resumed from a long pause.
     private var resumedGeneration: UInt64 = 0
 
     /// - Parameters:
     ///   - duration: How long a renewal is valid after it was sent.
     ///   - writeDuration: How long a renewal is valid for writes. It must not exceed the time that it takes to confirm a crash.
-    ///   - isolationTimeout: How long a peer without a majority waits, after the last member was declared dead, before it continues.
+    ///   - isolationTimeout: How long this peer waits before it continues without a majority. The wait starts over each time a member is
+    ///     declared dead.
     package init(me: PeerID, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
         self.me = me
         self.duration = min(duration.nanosecondsSaturating, .max / 4)
@@ -71,15 +72,15 @@ package struct OwnershipLease: Sendable {
     /// Whether a voter should renew another peer's lease. `member` is that peer's entry in the voter's member table.
     package static func grantsRenewal(to member: Member?) -> Bool { member?.status != .dead }
 
-    /// The time until which this peer may serve. After a lapse, even a renewed lease stays invalid until the ``ReplicaMachine`` has handled
-    /// the lapse and marked the slots as unavailable.
+    /// The time until which this peer may serve. If the lease has lapsed, a renewal alone does not make it valid again. The
+    /// ``ReplicaMachine`` must first handle the lapse and mark the slots as unavailable.
     package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
 
     /// The time until which this peer may accept writes. In a cluster of two, this equals ``validUntil``. Stopping writes sooner would not
     /// help there, because either peer can declare the other dead without a majority and continue alone.
     package var writableUntil: Int64 { members.keys.count > 2 ? validUntil - (duration - writeDuration) : validUntil }
 
-    /// The unhandled change, if there is one. The driver passes its inputs to the machine, and then calls ``acknowledge(_:)``.
+    /// The unhandled change, if any. The driver passes the change's inputs to the `ReplicaMachine`, and then calls ``acknowledge(_:)``.
     package var pendingChange: Change? {
         guard generation != handledGeneration else { return nil }
         return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.leaseStatus(status)], generation: generation)
@@ -105,10 +106,10 @@ package struct OwnershipLease: Sendable {
 
     /// Records that a voter has acknowledged the renewal that was sent at `sentAt`.
     package mutating func renew(by voter: PeerID, sentAt: Int64, now: Int64) {
-        // Update the status first, so that a lapse is recorded even if this renewal would end it.
+        // Update the status first, so that a lapse is recorded even if this renewal restores the lease.
         tick(now: now)
-        // Ignore a voter that this peer still believes dead, because this peer's placement omits that voter. Otherwise, when a partition
-        // heals, this peer would regain its lease and take over all slots without asking the majority.
+        // Ignore a voter that this peer still believes to be dead, because this peer's placement omits that voter. If the renewal counted,
+        // this peer would regain its lease when a partition heals. It would then take over all slots without asking the majority.
         members.change(voter) { if $0.lostAt == nil { $0.renewedAt = max($0.renewedAt, sentAt) } }
         tick(now: now)
     }
@@ -138,13 +139,14 @@ package struct OwnershipLease: Sendable {
         expiry = majorityRenewedAt + duration
     }
 
-    /// Renews this peer's vote for its own lease. That vote normally never expires. In a cluster of two, however, the peer with the lower
-    /// ID needs no other vote. Its vote must expire during a long pause, because the other peer continues alone after `isolationTimeout`.
+    /// Renews this peer's vote for its own lease. That vote normally never expires. The exception is the peer with the lower ID in a
+    /// cluster of two, which holds the lease with its own vote alone. That vote must expire during a long pause, because the other peer
+    /// continues alone after `isolationTimeout`.
     private mutating func renewOwnVote(now: Int64) {
         if let own = members[me], now >= own.renewedAt + duration {
             generation += 1
             resumedGeneration = generation
-            // Reset the status, or `ReplicaMachine` would treat the new generation as the start of another isolation.
+            // Reset the status. Otherwise `ReplicaMachine` would treat the new generation as the start of another isolation.
             if status == .heldInIsolation { status = .held }
         }
         members[me] = Voter(renewedAt: members.keys.count == 2 && members.keys.first == me ? now + isolationTimeout : .max / 2)
@@ -153,8 +155,8 @@ package struct OwnershipLease: Sendable {
     private mutating func followView(now: Int64) {
         guard let view else { return }
         let hasLease = status != .lapsed
-        // A new voter has had no time to respond, so give it the time of the majority's last renewal. If this peer is just starting, it has
-        // no data at risk, so use the current time instead.
+        // A new voter has had no time to respond, so assume that it acknowledged the same renewal as the majority. If this peer is just
+        // starting, assume that the voter has responded now. That is safe because this peer has no data yet.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
             let member = view.member(peer), isUnresponsive = member?.status == .dead && member?.cause == .silent
@@ -164,12 +166,12 @@ package struct OwnershipLease: Sendable {
             guard peer != me else { return false }
             return voter.lostAt == nil ? view.member(peer)?.status.isPlaced != true : hasLease
         }
-        // Newcomers must not turn the smaller side of a partition into a majority.
+        // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
         guard hasLease || generation == 0 else { return }
         for member in view.placed where !members.contains(member.id) { members[member.id] = Voter(renewedAt: inherited) }
     }
 
-    /// The time of the most recent renewal that a majority of the voters has acknowledged. The voter with the lowest ID breaks a tie.
+    /// The time of the latest renewal that a majority has acknowledged. Exactly half is enough if it includes the voter with the lowest ID.
     private var majorityRenewedAt: Int64 {
         let votes = members.values.prefix(Self.maxVoters).enumerated().map { (time: $1.renewedAt, weight: $0 == 0 ? 3 : 2) }
         var weight = 0

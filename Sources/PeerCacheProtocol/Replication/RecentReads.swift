@@ -2,11 +2,11 @@ package import PeerCacheCore
 package import PeerCacheStore
 internal import Synchronization
 
-/// Collects the keys that an owner has served, so that their replicas count the reads too (`Protocol.md, "Isolation of caches"`).
+/// Collects the keys that an owner has served, so that the replicas can count those reads too (`Protocol.md, "Isolation of caches"`).
 ///
-/// Replicas do not serve reads, so they would otherwise evict a frequently read entry as unused. The table is direct-mapped and colliding
-/// keys overwrite each other, which bounds the memory and the traffic. The hash function changes with every drain, so a key that is in
-/// constant use does not keep losing its cell to the same other key.
+/// Replicas do not serve reads, so they would otherwise evict a frequently read entry as unused. Each key maps to one cell of a table, and
+/// overwrites any other key in that cell. This limits the memory and the traffic. The hash function changes each time the table is drained,
+/// so that the same two keys do not keep colliding.
 package final class RecentReads: @unchecked Sendable {  // Safe because the pointer never changes and the cells are atomic.
     /// The recent reads of one cache, to be sent to one replica.
     package struct Notice: Hashable, Sendable {
@@ -19,9 +19,9 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
     private static let indexBits: UInt64 = 12
     static let cellCount = 1 << Int(indexBits)
     private static let goldenRatio: UInt64 = 0x9E37_79B9_7F4A_7C15
-    /// The odd factor of the multiply-shift hash that selects a key's cell.
+    /// A key's cell is selected by a multiply-shift hash. This is the hash's multiplier, which must be odd.
     private let multiplier = Atomic(RecentReads.goldenRatio)
-    /// Each cell is either zero, or holds the upper half of a key's hash and `cacheIndex + 1`.
+    /// Each cell holds the upper half of a key's hash, combined with `cacheIndex + 1`. An empty cell is zero.
     private let cells = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: cellCount)
     private let isEmpty = Atomic(true)
 

@@ -1,16 +1,16 @@
 package import PeerCacheCore
 
-/// The response to a `claim` request on the wire.
+/// The response to a report request, which is called `claim` on the wire.
 ///
-/// Peers running the old version at commit a5176cb do not know ``report``, and describe their copies with the other properties. When
-/// support for that version ends, this file can be deleted and the report can replace this type.
+/// Legacy peers, which run the version at commit a5176cb, do not send ``report``. They describe their copies with the other properties.
+/// When support for that version ends, this file can be deleted and `SlotReport` can replace this type.
 package struct ReportResponse: Hashable, Sendable {
     package var report: SlotReport?
-    /// The slots that the peer has in full. A slot that is also in ``partial`` is complete except for the caches with few `copies`.
+    /// The slots that the peer has in full. If a slot is also in ``partial``, the peer lacks the caches that have few `copies`.
     package var complete: SlotSet
-    /// The slots of which the peer has some entries.
+    /// The slots in which the peer has some entries.
     package var partial: SlotSet
-    /// The slots of which the peer was the most recent owner, with the clock readings at which it took them over.
+    /// The slots whose most recent owner is the peer. Each slot comes with the clock reading at which the peer took it over.
     package var owned: [SlotsSince]
 
     package init(report: SlotReport? = nil, complete: SlotSet = .init(), partial: SlotSet = .init(), owned: [SlotsSince] = []) {
@@ -44,8 +44,8 @@ extension ReplicaMachine {
         return response
     }
 
-    /// Whether a member may fetch a transfer batch of the slot. A replica running a5176cb may try to copy from the previous owner. Such a
-    /// request is rejected, because the previous owner may already have released some caches and the batch would wrongly look complete.
+    /// Whether a member may fetch a transfer batch of the slot. A legacy replica may try to copy the slot from the previous owner. That
+    /// request is rejected if the previous owner has already released some caches, because the batch would wrongly look complete.
     func canSendBatch(of slot: Slot, to requester: PeerID) -> Bool {
         guard states[slot].copy != nil else { return false }
         return placement.owner(of: slot) == requester || !lacksCaches(of: slot, neededBy: placement.index(of: requester))

@@ -10,7 +10,7 @@ extension ReplicaMachine {
         previousOwners = previousOwners.filter(isPresent)
         missed.removeAll { peer, _ in !isPresent(peer) }
         pendingComparisons.removeAll { peer, _ in !isPresent(peer) }
-        // Reports and transfers are only valid under the placement that they were made for.
+        // Cancel all polls and transfers, because they are valid only under the placement in which they started.
         (polls, sources) = (SortedMap(), SortedMap())
 
         // While slots have no owner, their copies miss invalidations. A short gap is normal when the only peer is being replaced.
@@ -45,12 +45,12 @@ extension ReplicaMachine {
         }
         awaitOwner(of: replicated, &effects)
 
-        // A member that started before this peer's group formed may come from an older group, whose copies would take precedence.
+        // A member that started before this peer's group was founded may belong to an older group. That group's copies would win.
         let isMergingWithOlderGroup = joined.contains { peer in startTime(of: peer).map { $0 < origin } ?? false }
         if isMergingWithOlderGroup { retakeOwnedSlots(&effects) } else { restartTakeover(&effects) }
     }
 
-    /// Whether some cache is stored at rank `lower` of a slot's preference list, but has too few copies to be stored at rank `higher`.
+    /// Whether some cache has enough `copies` to be stored at rank `lower` of a slot's preference list, but not at rank `higher`.
     func hasCaches(between lower: UInt8, and higher: UInt8) -> Bool { copies.contains { lower < $0 && $0 <= higher } }
 
     /// The clock reading at which a member of the placement started.

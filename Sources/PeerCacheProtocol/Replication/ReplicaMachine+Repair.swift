@@ -1,15 +1,14 @@
 internal import PeerCacheCore
 internal import PeerCacheStore
 
-/// Anti-entropy. An owner compares digests of its slots with its replicas, and each voter compares with the voters ranked after it. A
-/// difference may be a write in flight, so the bucket is rechecked after two seconds and repaired only if it still differs.
+/// Runs anti-entropy. An owner compares digests of its slots with its replicas. A voter compares them with the voters ranked after it. A
+/// write in flight can cause a difference, so a bucket is rechecked after two seconds and repaired only if it still differs.
 extension ReplicaMachine {
     /// A bucket whose digest differed from another peer's.
     struct DifferingBucket: Sendable {
         var peer: PeerID
         var bucket: BucketIndex
         var dueAt: Instant
-        /// Whether the recheck confirmed the difference.
         var isConfirmed = false
     }
 
@@ -43,7 +42,7 @@ extension ReplicaMachine {
     /// The maximum number of scheduled slots that are compared with each peer in one round.
     private static let comparesMax = 1_024
 
-    /// Dequeues the scheduled comparisons for this round, skipping slots that the two peers no longer share.
+    /// Dequeues the comparisons for this round. A slot is skipped if this peer and the other peer no longer both store it.
     private mutating func takePendingComparisons() -> SortedMap<PeerID, SlotSet> {
         var slotsByPeer = SortedMap<PeerID, SlotSet>()
         for (peer, slots) in pendingComparisons {
@@ -115,7 +114,7 @@ extension ReplicaMachine {
 }
 
 extension SortedMap<PeerID, SlotSet> {
-    /// Inserts a slot in place, because copying a 2 KiB set for each of many slots would be slow.
+    /// Inserts a slot in place. A `SlotSet` takes 2 KiB, so copying it for each insertion would be slow.
     mutating func insert(_ slot: Slot, for peer: PeerID) {
         if change(peer, { $0.insert(slot) }) == nil { self[peer] = SlotSet([slot]) }
     }

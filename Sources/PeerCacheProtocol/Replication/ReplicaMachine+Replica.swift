@@ -2,7 +2,7 @@ package import PeerCacheCore
 
 /// Keeps replicas in sync with their owners (`Protocol.md, "Replicas"`).
 extension ReplicaMachine {
-    /// The state of polling one member. This peer polls an owner until it serves the slots, and a new replica until it has copied them.
+    /// The state of polling one member. An owner is polled until it serves the slots. A new replica is polled until it has copied them.
     struct OwnerPoll: Sendable {
         var slots = SlotSet()
         var call: CallID?
@@ -12,7 +12,7 @@ extension ReplicaMachine {
 
     // MARK: On the replica
 
-    /// Keeps the copies of these slots unchanged until their owners serve them.
+    /// Keeps this peer's copies of these slots unchanged until each slot's owner has started serving it.
     mutating func awaitOwner(of slots: [Slot], _ effects: inout [Effect]) {
         for slot in slots {
             enter(.awaitingOwner, slot, &effects)
@@ -21,14 +21,15 @@ extension ReplicaMachine {
         }
     }
 
-    /// Waits for the slot's new replicas to copy it before this peer discards its own entries. Otherwise the owner would have the only copy
-    /// for a while, and one crash would lose the slot. The replicas are polled from the highest rank down.
+    /// Keeps this peer's entries until the slot's new replicas have copied the slot. Otherwise the owner would have the only copy for a
+    /// while, and one crash would lose the slot. The replicas are polled one by one, starting with the last in the preference list.
     /// - Returns: Whether there is anything to wait for.
     private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
         let rank = states[slot].rank, lostCopyCounts = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
         guard let fewest = lostCopyCounts.first, let most = lostCopyCounts.last else { return false }
-        // Release the single-copy caches now. They get no more writes here, and no replica could update them if the owner crashed.
+        // Release the single-copy caches now, because this peer gets no more writes to them. If the owner crashed, no replica could bring
+        // this peer's entries up to date.
         if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
         (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
         (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)
@@ -65,7 +66,7 @@ extension ReplicaMachine {
         _ id: CallID, by member: PeerID, _ report: SlotReport?, about slots: SlotSet, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
     ) {
         guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
-        // A slow member is polled less often, so that building reports does not delay its transfers.
+        // Poll a slow member less often, because building reports takes time away from that member's transfers.
         let dueAt = now + (report == nil ? configuration.placementMismatchRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
         polls.change(member) { ($0.call, $0.dueAt) = (nil, dueAt) }
         guard let report else { return }
@@ -78,7 +79,7 @@ extension ReplicaMachine {
         }
     }
 
-    /// Syncs with an owner that now serves the slot. Discards the entries that this peer no longer replicates, and copies missing ones.
+    /// Syncs with an owner that now serves the slot. Discards the entries that this peer no longer replicates, and copies those it lacks.
     private mutating func follow(_ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         let rank = states[slot].rank
         guard var own = states[slot].copy, rank < maxCopies else {
@@ -101,12 +102,12 @@ extension ReplicaMachine {
         start(plan, for: slot, &effects)
     }
 
-    /// Records that this peer's copies may have missed writes, so that they are neither read nor chosen by a new owner.
+    /// Records that this peer's copies may have missed writes. Such copies do not serve reads, and a new owner does not choose them.
     mutating func markStale(_ slots: SlotSet, reportedBy reporter: PeerID, _ effects: inout [Effect]) {
         var replicated: [Slot] = [], affectsTakeover = false
         for slot in slots.slots {
             guard let copy = states[slot].copy else { continue }
-            // If this peer was the slot's last owner, only a new owner can have writes that this peer lacks. Ignore any other reporter.
+            // If this peer was the slot's last owner, only the new owner can have newer writes. Ignore reports from any other peer.
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
             states[slot].copy?.isStale = true
             states[slot].needsTransfer = true
@@ -125,7 +126,7 @@ extension ReplicaMachine {
         scheduleComparison(slot, at: peer)
     }
 
-    /// For each replica, the slots in which it missed writes and has not acknowledged our notice yet.
+    /// For each replica, the slots in which it missed writes. A slot stays listed until the replica has acknowledged the notice.
     var unacknowledgedMisses: SortedMap<PeerID, SlotSet> {
         var all = missed
         // The order does not matter.
@@ -133,8 +134,8 @@ extension ReplicaMachine {
         return all
     }
 
-    /// Whether a replica may have taken a slot over while this peer was out of contact. Such a replica must not be told that it missed
-    /// writes. If it were, it would mark its newer copy as stale, and the next takeover would start from this peer's older copy.
+    /// Whether a replica may have taken over the slot while this peer was out of contact. Such a replica must not be told that it missed
+    /// writes. It would mark its newer copy as stale, and the next takeover would start from this peer's older copy.
     private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
         guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
         if let remote = takeover?.reports[peer]?[slot] { return remote.origin != own.origin || remote.term > own.term }

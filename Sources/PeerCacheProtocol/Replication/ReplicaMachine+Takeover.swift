@@ -1,9 +1,9 @@
 internal import PeerCacheCore
 
-/// Takes over slots by fencing the other members and catching up from the best copy before serving (`Protocol.md, "Takeover"`).
+/// Takes over slots. The new owner fences the other members, fetches the best copy, and then serves (`Protocol.md, "Takeover"`).
 extension ReplicaMachine {
-    /// One round of report requests. It has no timeout, because an unresponsive member may still be acting as the owner. The round ends
-    /// when every member has answered, or starts over when the failure detector changes the placement.
+    /// One round of asking the members to report their copies. It has no timeout, because an unresponsive member may still be acting as the
+    /// owner. The round ends when every member has answered. It starts over if the failure detector changes the placement.
     struct Takeover: Sendable {
         enum Request: Hashable, Sendable {
             case due(Instant)
@@ -18,18 +18,18 @@ extension ReplicaMachine {
         var reports = SortedMap<PeerID, SlotReport>()
     }
 
-    /// A takeover asks every member of a cluster up to this size.
+    /// In a cluster of up to this size, a takeover asks every member for a report.
     private static let smallClusterMax = 64
 
     mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
         leaseStatus = status
-        // The unreachable peers may still be running. Treat our group as newly founded, so that the older group wins a later merge.
+        // The unreachable peers may still be running. Treat this peer's group as newly founded, so that their group wins a later merge.
         if status == .heldInIsolation { origin = now.hlc }
-        // Other members may have taken over while the lease had lapsed.
+        // Other members may have taken over this peer's slots while it did not hold the lease.
         retakeOwnedSlots(&effects)
     }
 
-    /// After a long pause, marks all copies as possibly outdated until they have been compared with those of the other members.
+    /// Call this after a long pause. Marks this peer's copies as possibly outdated until they are compared with the other members' copies.
     mutating func markDormant(_ effects: inout [Effect]) {
         for slot in Slot.all { states[slot].copy?.isDormant = true }
         awaitOwner(of: Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }, &effects)
@@ -60,7 +60,7 @@ extension ReplicaMachine {
         takeover = round.slots.isEmpty && round.pending.isEmpty ? nil : round
     }
 
-    /// In a large cluster, only the previous owners, the members in the slots' preference lists and the leaving members can have copies.
+    /// In a large cluster, only some members can have copies: previous owners, leaving members, and those in the slots' preference lists.
     private func membersToQuery(about slots: SlotSet) -> [PeerID] {
         if slots.isEmpty { return [] }
         if present.count <= Self.smallClusterMax { return present }
@@ -111,7 +111,7 @@ extension ReplicaMachine {
         // Peers that start a cluster together have the same placement, so they all choose the same origin.
         if origin == 0 { origin = placement.members.lazy.map(\.started).filter { $0 > 0 }.min() ?? now.hlc }
 
-        // Most slots have the same copies at the same members, so their plans are computed once.
+        // For most slots, the members report the same copies. Such slots share a plan, which is computed only once.
         var plans: [[SlotCopy?]: TransferPlan] = [:]  // Used only for lookups.
         for slot in round.slots.slots {
             guard var own = states[slot].copy else { continue }

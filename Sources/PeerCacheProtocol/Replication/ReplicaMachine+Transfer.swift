@@ -5,7 +5,7 @@ extension ReplicaMachine {
     /// The slots that are waiting to be fetched from one member.
     ///
     /// Each source has at most two calls in flight. The background call is limited by the transfer rate. The urgent call fetches the slots
-    /// that requests are waiting for, so that such a request takes only about one extra round trip.
+    /// that requests are waiting for, so those requests are delayed by only about one round trip.
     struct Source: Sendable {
         /// The slots that this peer is taking over. They are fetched first, because no peer serves them meanwhile.
         var owned = SlotSet()
@@ -18,7 +18,7 @@ extension ReplicaMachine {
 
         var isIdle: Bool { owned.isEmpty && replicated.isEmpty && backgroundCall == nil && urgentCall == nil }
 
-        /// Returns the next demanded slots in round-robin order. Always starting at the lowest slot would starve the high slots.
+        /// Returns the next slots that requests are waiting for, in round-robin order. A fixed order would starve the slots at its end.
         func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {
             let waiting = owned.intersection(demanded).slots, ahead = waiting.drop { $0.index < urgentCursor }
             return Array((ahead.isEmpty ? waiting[...] : ahead).prefix(PullRequest.slotsMax))
@@ -30,8 +30,8 @@ extension ReplicaMachine {
         }
     }
 
-    /// Returns how to apply each slot of a call's batch, omitting slots whose transfer has been cancelled. The driver must apply the batch
-    /// before it passes any other input to the machine.
+    /// Returns how to apply each slot in the batch that this call returned. Slots whose transfer was cancelled are omitted. The driver must
+    /// apply the batch before it passes any other input to the machine.
     package func batchModes(of id: CallID) -> [Slot: BatchMode] {
         guard case .pull(_, let request, _) = calls[id] else { return [:] }
         var modes: [Slot: BatchMode] = [:]
@@ -40,7 +40,7 @@ extension ReplicaMachine {
     }
 
     /// Returns the part of another member's request that this peer can send. Returns `nil` if the placements differ, because this peer
-    /// could then release the slots in the middle of the transfer. Peers of commit a5176cb send zero for the placement.
+    /// might then release the slots in the middle of the transfer. Legacy peers (commit a5176cb) send zero as the `digest`.
     package func sendablePart(of request: PullRequest, to requester: PeerID, placement digest: UInt64) -> PullRequest? {
         guard digest == 0 || digest == placement.digest else { return nil }
         var part = request
@@ -48,8 +48,8 @@ extension ReplicaMachine {
         return part
     }
 
-    /// Returns the member that can answer reads while this peer takes the slot over. There is such a member only if the sole remaining step
-    /// is to copy the slot from it. Its values are current, because no peer accepts writes during a takeover (`Protocol.md, "Takeover"`).
+    /// Returns the member that can answer reads during the slot's takeover. If the only remaining step is to copy the slot from one member,
+    /// that member qualifies. Its values are current, because no peer accepts writes during a takeover (`Protocol.md, "Takeover"`).
     package func takeoverSource(of slot: Slot) -> PeerID? {
         guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps, steps.count == 1, case .replace = steps[0].mode
         else { return nil }
@@ -126,7 +126,7 @@ extension ReplicaMachine {
         }
     }
 
-    /// Requests new reports after a source has lost the copy that it reported, because the transfer plans are then out of date.
+    /// Requests new reports, because a source no longer has the copy that it reported. The transfer plans relied on that copy.
     private mutating func sourceLostCopy(of slots: [Slot], _ effects: inout [Effect]) {
         awaitOwner(of: slots.filter { states[$0].rank != 0 }, &effects)
         if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.placementMismatchRetry, &effects) }
