@@ -16,7 +16,7 @@ package struct ByteCache: Sendable {
         package var ttl: Duration?
         /// The stamp, which changes with every write to the key.
         package var stamp: Stamp
-        /// The value's tags. Only ``ByteCache/change(_:_:)`` and key locks are guaranteed to report them.
+        /// The value's tags. They are always filled in for ``ByteCache/change(_:_:)`` and key locks. Other reads may leave them empty.
         package var tags = ValueTags.empty
 
         package init(value: ByteBuffer, ttl: Duration?, stamp: Stamp = .zero) { (self.value, self.ttl, self.stamp) = (value, ttl, stamp) }
@@ -112,7 +112,7 @@ package struct ByteCache: Sendable {
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    /// Returns whether any member runs a version that stores secret keys unhashed. Waits until this peer has joined the cluster.
+    /// Waits until this peer has joined the cluster, then returns whether any member runs a version that does not hash secret keys.
     package func hasMemberWithPlainKeys() async throws -> Bool {
         _ = try await PeerCacheError.converting { try await cache.prepare() }
         let members = initialCache.cluster.routing.view?.members ?? []

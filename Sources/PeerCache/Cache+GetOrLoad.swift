@@ -17,8 +17,8 @@ extension Cache {
         try await getOrLoad(key) { _ in Loaded(try await load()) }
     }
 
-    /// Returns the value of a key, and loads it on a miss with a closure that controls what is stored. `load` receives the old value, or
-    /// nil if there is none, and returns a ``Loaded`` that says whether and for how long to store the new one.
+    /// Returns the value of a key, and calls `load` on a miss. The closure receives the old value, or nil if there is none. It returns a
+    /// ``Loaded``, which specifies whether the new value is stored, and for how long.
     @inlinable
     public func getOrLoad(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         if let value = nearValue(key) { return value }
@@ -60,7 +60,7 @@ extension Cache {
             }
             throw error
         }
-        // Do not share a nil result from a cancelled task. If the closure uses `try?`, cancellation yields nil even for an existing key.
+        // A closure that uses `try?` returns nil when its task is cancelled, even if the key exists. Do not share that nil with others.
         _ = await untyped.end(lease, of: key, loaded.value == nil && Task.isCancelled ? .abandoned : .loaded(result))
         return loaded.value
     }

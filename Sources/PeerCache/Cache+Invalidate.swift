@@ -24,7 +24,7 @@ extension Cache {
     /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-7ybs5``.
     public func invalidate(_ keys: [Key]) async {
         let deadline = untyped.cluster.removalDeadline, keys = keys.map(\.keyBytes)
-        // `try?` hides no error here, because a removal that fails is queued for a retry instead of throwing.
+        // `try?` does not hide an error here. A failed removal does not throw, but is queued for a retry.
         try? await untyped.invalidateWithLinkedCaches { cache in
             _ = try await cache.loadMany(count: keys.count) { await cache.invalidate(keys[$0], until: deadline) }
         }

@@ -4,14 +4,14 @@ internal import NIOCore
 extension Cache {
     /// Returns the values of several keys, omitting keys without a value. Each owner is sent one request per 1,024 distinct keys.
     ///
-    /// Each owner, including this peer, loads its missing keys 64 at a time, or 1,024 at a time with a `batch:` loader. The call does not
-    /// time out as long as loads keep finishing. In a primary-backup cache without a loader, the call retries failed requests for at most
-    /// one `requestTimeout` per 1,024 keys.
+    /// Each owner, including this peer, loads its missing keys 64 at a time, or 1,024 at a time with a `batch:` loader. As long as these
+    /// loads make progress, the call does not time out. In a primary-backup cache without a loader, the call retries failed requests for at
+    /// most one `requestTimeout` per 1,024 keys.
     ///
     /// `ByteBuffer` values may share the storage of one response, up to about 200 KiB. Copy any value that you keep for a long time.
     ///
-    /// - Throws: The first error, after all reads have finished (see ``get(_:)``). Two strings that are equal in Swift are different keys
-    ///   if their bytes differ. If either key has a value, this throws `.ambiguousKeys`, because the dictionary cannot tell them apart.
+    /// - Throws: The first error, after all reads have finished (see ``get(_:)``). Throws `.ambiguousKeys` if two keys are equal in Swift
+    ///   but have different bytes, and either has a value. The cache treats them as two keys, but a dictionary cannot.
     @inlinable
     public func getMany(_ keys: some Sequence<Key>) async throws -> [Key: Value] {
         // This is inlinable because unspecialized generic code costs a few hundred nanoseconds per key.
@@ -25,8 +25,8 @@ extension Cache {
                 try put(value, for: key, into: &values)
             } else {
                 key.withKeyBytes { _ = list.insert($0) }
-                // Keep `requested` parallel to `list`. The insertion above usually adds one entry to `list`. It adds no entry for a
-                // duplicate key, and it adds two entries if a custom key type calls the closure twice with different bytes.
+                // Keep `requested` parallel to `list`. The line above usually adds one entry to `list`, but none for a duplicate key.
+                // It can add two entries, because a custom key type may call the closure twice with different bytes.
                 while requested.count < list.count { requested.append(key) }
             }
         }
@@ -51,7 +51,7 @@ extension Cache {
         return values
     }
 
-    /// The most keys to reserve capacity for in advance. Without a cap, one key repeated a billion times would cause a huge allocation.
+    /// The cap on the capacity that is reserved for keys. Without it, one key repeated a billion times would cause a huge allocation.
     @usableFromInline
     static var reservedCapacityMax: Int { 4096 }
 
@@ -65,7 +65,7 @@ extension Cache {
     @usableFromInline
     func recordGetManyDuration(since start: Int64) { untyped.metrics.operations.record(.getMany, since: start) }
 
-    /// Reads the keys in bulk, and returns the result for each key and the deadline of the call.
+    /// Reads the keys in bulk. Returns the call's deadline and one result per key.
     @usableFromInline
     func findMany(_ keys: KeyList) async throws -> (results: [BatchResult], deadline: Int64) {
         do {
@@ -89,7 +89,7 @@ extension Cache {
         } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    /// Adds a value to the result. If an equal key is already present, keeps the first value and checks that both keys have the same bytes.
+    /// Adds a value to `values`. If an equal key is already there, keeps that key's value and checks that both keys have the same bytes.
     @inlinable
     func put(_ value: Value, for key: Key, into values: inout [Key: Value]) throws {
         guard let first = values.updateValue(value, forKey: key) else { return }
@@ -113,8 +113,8 @@ extension Cache {
                     + "They are different keys, although Swift treats them as equal. Normalise keys from external input."))
     }
 
-    /// Stores several values. If only the owner has to acknowledge a write, each owner is sent one request per 1,024 keys. Otherwise the
-    /// values are written like ``set(_:_:ttl:)``, 64 at a time.
+    /// Stores several values. Each owner is normally sent one request per 1,024 keys. If the cache is strict, uses a tier or source
+    /// versions, or has an ``CacheOptions/ackedBy`` above 1, the values are instead written like ``set(_:_:ttl:)``, 64 at a time.
     ///
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {

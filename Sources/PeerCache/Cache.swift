@@ -53,9 +53,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     /// Returns the value of a key from this process's near cache or local store. Never loads. Returns nil if the peer has stopped.
     ///
-    /// If another peer owns the key, the local store can be out of date. A loader must not build its result from a stale value, because
-    /// that result gets cached. Inside a loader, this method therefore returns a value only if this peer owns the key and the cache is
-    /// primary-backup.
+    /// If another peer owns the key, the local store can be out of date. Inside a loader, this method returns a value only if this peer
+    /// owns the key and the cache is primary-backup. Otherwise the loader could build its result from a stale value, and that result would
+    /// be cached.
     @inlinable
     public func peek(_ key: Key) -> Value? {
         if let value = nearValue(key) { return value }
@@ -163,8 +163,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 }
 
 extension Cache {
-    /// Looks up a key in the near cache without allocating or locking. Inside a loader, it always returns nil. It is inlinable because an
-    /// unspecialized generic function costs a few hundred nanoseconds.
+    /// Looks up a key in the near cache without allocating or locking. Inside a loader, it always returns nil. The method is inlinable so
+    /// that the compiler can specialize it, which saves a few hundred nanoseconds per call.
     @inlinable
     @inline(__always)
     func nearValue(_ key: Key) -> Value? {
@@ -177,7 +177,7 @@ extension Cache {
             // Do the whole lookup inside the closure, because a custom key type may call the closure twice or not at all.
             key.withKeyBytes { bytes in
                 guard let hit = near.enter(bytes) else { return nil }
-                // The cast is safe because all entries with this cache's index are boxes of its value type. The box is not retained.
+                // The cast is safe because every entry of this cache is a `NearBox<Value>`. Read the value without retaining the box.
                 let value = Unmanaged<NearBox<Value>>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.value }
                 near.leave(hit)
                 return value
@@ -242,13 +242,13 @@ extension Cache {
         let stored = try await Deadline.limit(to: deadline) { try await untyped.replace(undecodable: key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
-        // This process cannot decode the owner's value, as happens during a deploy that changes the value type. Run the loader locally.
+        // This process cannot decode the owner's value either, for example because a deploy changed its type. Run the loader locally.
         guard case .found(let loaded?) = try await untyped.loadLocally(key) else { return nil }
         return value(of: loaded, key, token: token)
     }
 
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode the value.
-    /// - Parameter token: A token taken before the read. It lets the near cache reject the value if the key was invalidated meanwhile.
+    /// - Parameter token: A token taken before the read. If the key has been invalidated since then, the near cache rejects the value.
     func value(of found: FoundValue, _ key: HashedKey, token: NearStore.Token?) -> Value? {
         let box = found.object.flatMap { $0 as? NearBox<Value> }
         let value: Value

@@ -12,13 +12,13 @@ public protocol CacheKey: Hashable, Sendable {
     /// Calls `body` with the key's bytes, at most 1,024 of them. Two keys must be equal if and only if their bytes are equal.
     func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result
 
-    /// Creates a key from its bytes, or returns nil if they are invalid. An owner uses this to pass a requested key to its loader.
+    /// Creates a key from its bytes, or returns nil if they are invalid. The key's owner calls this before it runs the loader.
     init?(keyBytes: UnsafeRawBufferPointer)
 }
 
 extension String: CacheKey {
-    /// Calls `body` with the string's UTF-8, without normalizing it. Two Unicode normalization forms of a string ("é" as one scalar or as
-    /// two) are equal in Swift but are different keys, so normalize keys from external input.
+    /// Calls `body` with the string's UTF-8, without normalizing it. For example, "é" can be one Unicode scalar or two. Swift treats the
+    /// two forms as equal, but they are different keys. Normalize keys that come from external input.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         if let result = try utf8.withContiguousStorageIfAvailable({ try body(UnsafeRawBufferPointer($0)) }) { return result }

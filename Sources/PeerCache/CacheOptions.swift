@@ -2,23 +2,23 @@ package import PeerCacheEngine
 
 /// The expiry, replication and loading settings of one cache. Use the same options for a cache on all peers.
 public struct CacheOptions: Sendable, Hashable {
-    /// The time to live of an entry, counted from its write or from the start of its load. Defaults to nil, which keeps entries until they
-    /// are evicted. With zero or less, entries expire immediately, and the maximum is four years. The store's clock has a resolution of 64
-    /// ms, so an entry can expire up to 64 ms early.
+    /// The time to live of an entry, at most four years. It counts from the write, or from the start of the load. With zero or less,
+    /// entries expire immediately. An entry can expire up to 64 ms early, because that is the resolution of the store's clock. Defaults to
+    /// nil, which keeps entries until they are evicted.
     public var ttl: Duration?
     /// The number of replicas of each entry (N), 1...7. Defaults to 2, so that a replica can serve the keys of a peer that has crashed.
     public var copies: Int
     /// The number of replicas that a read consults (R). Defaults to 1. A higher number requires a *strict* cache, which is a cache whose
     /// `readFrom` + `ackedBy` exceeds `copies`. The recommended settings are `copies: 3, readFrom: 2, ackedBy: 2`.
     ///
-    /// A strict cache never returns a value that a completed write has replaced or removed, despite crashes and partitions. In exchange, a
-    /// read needs `readFrom` reachable replicas, a write needs `ackedBy`, and the near cache is off unless ``nearFor`` is set.
+    /// Once a write has completed, a strict cache never returns the old value, even after a crash or a partition. In exchange, a read must
+    /// reach `readFrom` replicas and a write must reach `ackedBy` replicas. The near cache is off unless ``nearFor`` is set.
     public var readFrom: Int
-    /// The number of replicas, including the owner, that must store a write before it returns (W). Defaults to 1. If the cluster has fewer
-    /// replicas, a primary-backup cache waits for all of them, and a strict cache throws.
+    /// The number of replicas, including the owner, that must store a write before it returns (W). Defaults to 1. If the key has fewer
+    /// replicas than that, a primary-backup cache waits for all of them, and a strict cache throws.
     public var ackedBy: Int
     /// How long this process may serve a decoded value from its near cache without asking the owner. Zero disables the near cache. Defaults
-    /// to nil, which means 1 s, or zero in a strict cache because a near-cache hit consults no replica.
+    /// to nil, which means 1 s. In a strict cache, nil means zero, because a near-cache hit consults no replica.
     ///
     /// When a key is written, removed or reloaded, its owner invalidates the near-cache entries within milliseconds. If a process may have
     /// missed an invalidation, it stops using the entries that it got from that owner. An entry can therefore stay stale for all of
@@ -39,11 +39,11 @@ public struct CacheOptions: Sendable, Hashable {
     /// `loaders_running` and `loads_refused_total` show the problem. To prevent this, give the calls inside a loader their own timeouts.
     public var loadTimeout: Duration
     /// When to refresh a value in the background, as a fraction (0..<1) of its time to live. A read after this point starts a refresh, so
-    /// reads of hot keys never wait for the loader. Each key's point is delayed by a different amount, up to half of the remaining time.
-    /// With 0.8, for example, the point lies between 80 % and 90 % of the time to live. Defaults to nil, which disables refreshes.
+    /// reads of hot keys never wait for the loader. Jitter delays the point by up to half of the remaining time. With 0.8, for example, the
+    /// point lies between 80 % and 90 % of the time to live. Defaults to nil, which disables refreshes.
     public var refreshAt: Double?
-    /// How long an expired value may still be served if the loader fails, times out or is slow (``softTimeout``), up to 365 days. Removed
-    /// values are never served. Expired values use memory like fresh ones. Defaults to zero.
+    /// How long a value may still be served after it expires, up to 365 days. The cache serves it only if the loader fails, times out or is
+    /// slow (``softTimeout``). Removed values are never served. Expired values use memory like fresh ones. Defaults to zero.
     public var staleFor: Duration
     /// How long a read waits for the loader before it serves an expired value, if there is one. The load continues in the background. With
     /// zero, the read does not wait. Defaults to nil, which waits until the load finishes.
@@ -55,9 +55,9 @@ public struct CacheOptions: Sendable, Hashable {
     public var tier: Bool?
     /// How writes propagate to ``CachePeerConfiguration/otherRegions``. Strict caches send nothing. Defaults to `.removals`.
     public var acrossRegions: AcrossRegions
-    /// How far the loader's database may lag behind the databases of ``CachePeerConfiguration/otherRegions``, up to ten minutes. For this
-    /// long after a key is removed, a load may still read the old data. A value loaded during this period is therefore loaded again when
-    /// the period ends. Ignored without other regions. Defaults to 5 s.
+    /// How far the loader's database may lag behind the databases of ``CachePeerConfiguration/otherRegions``, up to ten minutes. After a
+    /// key is removed, loads may return the old data until this time has passed. The cache therefore reloads such values at the end of that
+    /// time. Ignored without other regions. Defaults to 5 s.
     public var sourceLag: Duration
     /// Whether all readers in this process may share one instance of a class-typed value. Enable this if the objects are never mutated, so
     /// that near-cache hits need no decoding. Ignored for other values. Defaults to false, so each read decodes its own object.
@@ -66,11 +66,11 @@ public struct CacheOptions: Sendable, Hashable {
     /// cache still stores keys unchanged, so use hashes of the secrets as keys. Defaults to false.
     public var keysAreSecret: Bool
     /// The largest fraction (0..<1) by which a value's ``ttl`` is shortened, so that values stored together do not expire together. The
-    /// amount depends on the key and the time, and is the same on all replicas. Jitter does not apply to a time to live that a call or a
-    /// loader specifies, to ``Cache/touch(_:ttl:)``, or to writes by Redis clients and session stores. Defaults to 0.
+    /// amount depends on the key and the time, and is the same on all replicas. There is no jitter if a call or a loader specifies its own
+    /// time to live. ``Cache/touch(_:ttl:)``, Redis clients and session stores do not use jitter either. Defaults to 0.
     public var ttlJitter: Double
     /// Whether a read throws `.peerUnreachable` instead of returning nil if no replica responds. Defaults to false. Enable this for
-    /// cache-only values without a loader, such as sessions. Otherwise users can appear logged out while an instance is down or starting.
+    /// values that exist only in the cache, such as sessions. Otherwise users can appear logged out while an instance is down or starting.
     public var throwsIfUnreachable: Bool
     /// The name of the cache that this one replaces, during a deploy that changes a cache's name, value type or codec. Defaults to nil.
     ///
@@ -163,8 +163,8 @@ public struct CacheOptions: Sendable, Hashable {
         case nothing
         /// Sends the keys that were written or removed, and the other regions invalidate them.
         case removals
-        /// Sends the keys like `removals`, followed by the written values, up to 256 KiB each. Use this for caches without a loader or with
-        /// expensive loads, and only with one other region.
+        /// Sends the keys as `removals` does, and then the written values (up to 256 KiB each). Use this if the cache has no loader or its
+        /// loads are expensive. Do not use it with more than one other region.
         case values
     }
 }

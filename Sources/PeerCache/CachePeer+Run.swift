@@ -90,7 +90,7 @@ extension CachePeer {
         case shutdown
         /// Another process uses the same ID.
         case duplicateID
-        /// This peer's clock is ahead of the cluster's time, which takes precedence.
+        /// This peer's clock is ahead of the cluster's time, so the peer must restart and adopt the cluster's time.
         case clockAhead
     }
 
@@ -132,8 +132,8 @@ extension CachePeer {
             case .shutdown where cluster.lifecycle.isKilled: await transport.stop(isLeaving: false)
             case .shutdown: await leave(transport)
             case .duplicateID, .clockAhead:
-                // Make new operations wait for the restart. Do not announce a leave, because that would permanently retire an ID that
-                // another process may be using.
+                // Make new operations wait for the restart. Do not announce that this peer is leaving. That would retire its ID
+                // permanently, and another process may be using the ID.
                 cluster.lifecycle.enter(.starting)
                 await transport.stop(isLeaving: false)
             }
@@ -186,10 +186,10 @@ extension CachePeer {
 
     // MARK: Leaving
 
-    /// If no other peer can take over a leaving peer's keys, the leaving peer waits this long in case a new peer is about to start.
+    /// How long a leaving peer waits for a new peer to start, if none of the current peers can take over its keys.
     private static let successorWaitNanoseconds: Int64 = 3_000_000_000
 
-    /// Announces the leave so that other peers take over this peer's slots, finishes the requests in flight, and stops the transport.
+    /// Leaves the cluster so that other peers take over this peer's slots. Then finishes the requests in flight and stops the transport.
     private func leave(_ transport: PeerTransport) async {
         cluster.lifecycle.stop(transport)
         let others = transport.view?.placed.map(\.id).filter { $0 != cluster.me } ?? []
@@ -225,7 +225,7 @@ extension CachePeer {
 
     /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
     private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
-        // First wait for a placement that excludes this peer, because only then is it known which slots must be handed off.
+        // The slots to hand off are not known until the placement excludes this peer, so check `myIndex` first.
         func isDone() -> Bool { cluster.routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers }
         func hasSuccessor() -> Bool { Self.mayHaveSuccessor(transport.view, others) }
         while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
@@ -239,7 +239,7 @@ extension CachePeer {
         return isDone() || !hasSuccessor()
     }
 
-    /// Returns whether any peer might still fetch this leaving peer's data. This includes members declared dead, because they may return.
+    /// Returns whether any peer might still fetch this leaving peer's data. Members that were declared dead count, because they may return.
     /// - Parameter others: The other peers that held slots when this peer began to leave.
     static func mayHaveSuccessor(_ view: MembershipView?, _ others: [PeerID]) -> Bool {
         guard let view, !view.placed.contains(where: { $0.id != view.me }) else { return true }

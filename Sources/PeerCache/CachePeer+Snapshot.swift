@@ -30,8 +30,8 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
         public var nearStalePPM: Double? { nearSamples == 0 ? nil : Double(nearStale) * 1_000_000 / Double(nearSamples) }
         /// The number of reads served by this peer's store.
         public var ownHits: UInt64
-        /// The number of reads served by another peer, including reads for which that peer ran the loader. To get the fraction of reads
-        /// that ran a loader, divide the cluster's total ``loads`` by the cluster's total number of reads.
+        /// The number of reads served by another peer, even if that peer had to run the loader. To find out how often a read runs a loader,
+        /// divide ``loads`` by the number of reads, after summing both over all peers.
         public var peerHits: UInt64
         /// The number of reads that found no value or were served by a load on this peer. Reads that threw are neither hits nor misses.
         public var misses: UInt64
@@ -100,22 +100,22 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     public var invalidationsSent: UInt64
     /// The number of near-cache invalidations that this peer has received.
     public var invalidationsReceived: UInt64
-    /// The number of times that this peer detected a lost invalidation and stopped using its near-cache entries from the sender.
+    /// How often this peer detected a lost invalidation. Each time, it stopped using the near-cache entries that came from the sender.
     public var invalidationGaps: UInt64
-    /// The number of keys that this peer invalidated in other near caches because it had no room to track which processes cache each key.
+    /// How often this peer ran out of room to track which processes cache a key. Each time, it invalidated one key in their near caches.
     public var sharersDisplaced: UInt64
     /// The number of this process's writes that a remote owner has acknowledged but not yet replicated.
     public var journalEntries: Int
-    /// The number of writes that are no longer protected against a crash of their owner, so an older value may reappear. This process
-    /// normally tracks each write until it is replicated, and reports the write to the owner's successor after a crash. A write counts here
-    /// if there was no room to track it or the report failed.
+    /// The number of writes that could be lost if their owner crashes, which would let an older value reappear. This process normally
+    /// tracks each write until it is replicated. If the owner crashes first, this process reports the write to the new owner. A write is
+    /// counted here if there was no room to track it, or if the report failed.
     public var journalOverflows: UInt64
     /// The number of slots that this peer is taking over and has not finished fetching.
     public var slotsUnsettled: Int
-    /// The number of slots that have moved away from this peer, but whose data it keeps until the new owner has fetched it.
+    /// The number of slots that have moved to another owner. This peer keeps their data until the new owner has fetched it.
     public var slotsOwed: Int
-    /// The number of slots in which another replica has missed a write and has not been notified by this peer yet. After the notification,
-    /// the slots count towards that replica's ``slotsUnsettled``.
+    /// The number of slots in which another replica has missed a write, and this peer has yet to tell it. Once that replica has been told,
+    /// it counts the slots in its own ``slotsUnsettled``.
     public var slotsDirty: Int
     /// The number of slots for which this peer does not vote in strict caches yet.
     public var slotsSilent: Int
@@ -132,10 +132,10 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
 /// Whether a peer has joined its cluster and is ready to serve, as far as it knows.
 ///
 /// A peer that finds no other peer at its discovery addresses within ten seconds becomes ready as a single node. With `.dns`, the peer also
-/// waits until DNS lists the peer's own address, because until then DNS may lack other new peers too. If DNS never lists that address or
-/// does not know the names in `discovery`, the peer becomes ready after 40 seconds. Any other discovery failure keeps the peer unready. So
-/// does a discovered peer with a different `cluster`, a different `security` setting or a large clock skew. To avoid losing keys in a
-/// deploy, wait until each new peer is ready before you stop the next old one.
+/// waits until DNS lists its own address. Until then, other new peers may be missing from DNS too. If DNS never lists the address, or does
+/// not know the names in `discovery`, the peer becomes ready after 40 seconds. Any other discovery failure keeps the peer unready. The peer
+/// also stays unready if it discovers a peer with a different `cluster`, a different `security` setting or a large clock skew. To avoid
+/// losing keys in a deploy, wait until each new peer is ready before you stop the next old one.
 ///
 /// A peer is unready while it is disconnected from any member that holds slots. If that member's host has vanished, removing the member
 /// takes ten seconds. A peer is also unready while its strict caches have too few peers, and while it takes over a dead peer's keys. One

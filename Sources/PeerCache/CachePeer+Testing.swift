@@ -32,8 +32,8 @@ extension CachePeer {
     /// A closure to call after advancing the clock. It expires entries and times out loads, and returns false if the peer is gone.
     package var clockAdvanceHandler: @Sendable () -> Bool {
         { [weak engine] in
-            // Near-cache entries expire by the system clock, not the test clock, so remove them all. We avoid `markPossiblyStale`, because
-            // calling it on all slots takes 10 ms in a debug build.
+            // Remove all near-cache entries, because their expiry follows the system clock and ignores the test clock. Calling
+            // `markPossiblyStale` on all slots instead would take 10 ms in a debug build.
             engine?.coherence.near.removeAll()
             return engine?.tickLocally() != nil
         }
@@ -53,12 +53,12 @@ extension CachePeer {
 
     package var isObserver: Bool { cluster.isObserver }
 
-    /// The IDs of the members that this peer considers present, and its placement digest. Peers that have converged return the same result.
+    /// This peer's placement digest and the IDs of the members that it considers present. Peers that have converged return the same result.
     package var membersPresent: (ids: Set<String>, digest: UInt64) {
         let routing = cluster.routing
         return (Set((routing.view?.members ?? []).filter(\.status.isPresent).map(\.record.id.description)), routing.digest)
     }
 }
 
-/// An object that a ``CachePeer`` and its ``Everywhere`` handles retain. While the object exists, a standalone test peer keeps running.
+/// Keeps a standalone test peer running for as long as the token exists. A ``CachePeer`` and its ``Everywhere`` handles retain it.
 final class UsageToken: Sendable {}

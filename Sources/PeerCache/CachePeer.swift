@@ -23,13 +23,13 @@ public final class CachePeer: Service, Sendable {
     let regions: Regions?
     let everywhereValues: EverywhereValues
     let eventBroadcast = EventBroadcast()
-    /// A token that the ``Everywhere`` handles also retain. It tells a standalone test peer whether the application still uses the peer.
+    /// Keeps a standalone test peer running until the application has released both the peer and its ``Everywhere`` handles.
     let usage = UsageToken()
     let metrics: PeerMetrics
     package var cluster: Cluster { engine.cluster }
     /// The transport and signals that belong to the peer's current ID. They are replaced whenever the peer takes a new ID.
     let identity: Lock<Identity>
-    /// Each cache's count of refused loads at the last check, and the time when the peer last warned about refused loads.
+    /// The number of loads that each cache had refused at the last check, and the time of the last warning about them.
     let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
     let makePeerID: @Sendable () -> PeerID
 
@@ -131,9 +131,9 @@ public final class CachePeer: Service, Sendable {
     /// Registers a cache and returns a typed handle to it. Calls with the same name and types return the same cache, and the options and
     /// loader of the first call stay in effect.
     ///
-    /// A strict cache must be registered on all peers. A primary-backup cache may be registered on only some peers. The remaining peers
-    /// still store a share of its keys. If such a key misses, the reading peer runs the loader. If the options are invalid, ``run()`` and
-    /// the cache's throwing operations throw `.invalidConfiguration`. If the name is already registered with other types, the cache's
+    /// A strict cache must be registered on all peers. A primary-backup cache need not be. Peers that have not registered it still own a
+    /// share of its keys. If one of those keys misses, the reading peer runs the loader. If the options are invalid, ``run()`` and the
+    /// cache's throwing operations throw `.invalidConfiguration`. If the name is already registered with other types, the cache's
     /// operations throw `.incompatibleCache`.
     ///
     /// - Parameters:
@@ -153,9 +153,9 @@ public final class CachePeer: Service, Sendable {
         return register(name, codec, options, erased)
     }
 
-    /// Registers a cache whose loader returns a ``Loaded``, which says whether and for how long to store the value. The loader receives the
-    /// old value, or nil if there is none. Return the old value if the data source reports "not modified". The other parameters are the
-    /// same as with a plain loader.
+    /// Registers a cache whose loader returns a ``Loaded``, which specifies whether the value is stored, and for how long. The loader
+    /// receives the old value, or nil if there is none. Return the old value if the data source reports "not modified". The other
+    /// parameters are the same as with a plain loader.
     public func cache<Key: CacheKey, Value: Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
         loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>

@@ -124,7 +124,7 @@ extension Settings {
                 throw Self.configurationError(
                     "\(displayName(missing)) is missing: TLS needs all four of " + names.map(displayName).joined(separator: ", "))
             }
-            // Reject PEM data in a setting that expects a path. Otherwise a later error would quote the "path" and print the private key.
+            // Reject PEM data in a setting that expects a path. Otherwise a later error about that path would print the private key.
             if let name = names.first(where: { text($0)?.contains("-----BEGIN") == true }) {
                 throw Self.configurationError("\(displayName(name)) contains PEM data; write the data to a file and give its path")
             }

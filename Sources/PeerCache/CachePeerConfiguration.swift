@@ -18,8 +18,8 @@ public struct CachePeerConfiguration: Sendable {
     var fallbackPortCount: UInt16 = 0
 
     /// The address at which other peers reach this one. It must not be a wildcard such as 0.0.0.0. Port 0 stands for the listening port. If
-    /// nil, the peer advertises its listening address. If that is a wildcard, the peer advertises the local address from which it reaches
-    /// the other peers. This choice is provisional until the peer has found another peer (<doc:Platforms#IPv6>).
+    /// nil, the peer advertises its listening address. A peer that listens on a wildcard advertises the local address from which it reaches
+    /// the other peers. That address may change when the peer first finds another peer (<doc:Platforms#IPv6>).
     public var advertise: Endpoint?
 
     /// How this peer finds its first peers. Defaults to `.none`, so it runs alone until another peer connects to it.
@@ -32,26 +32,26 @@ public struct CachePeerConfiguration: Sendable {
     @available(*, deprecated, message: "Peers with a shared secret always encrypt their traffic.")
     public var allowsPlainFrames = true
 
-    /// The secret that, together with a cache's name, determines which peer owns each key. It must be at least 16 bytes long and the same
-    /// on all peers. If nil, the UTF-8 of the shared secret is used.
+    /// The secret for hashing keys. Together with a cache's name, it determines which peer owns each key. It must be at least 16 bytes long
+    /// and the same on all peers. If nil, the UTF-8 of the shared secret is used.
     ///
-    /// Keys must stay on their peers when the shared secret changes. Before you rotate the secret, set `hashKey` to the UTF-8 of the
-    /// cluster's first secret, and never change it. Peers with different hash keys reject each other. They still report that they are
-    /// ready, but do not see each other's writes.
+    /// Rotating the shared secret must not move keys to other peers. Before the first rotation, set `hashKey` to the UTF-8 of the original
+    /// secret, and never change it. Peers with different hash keys reject each other. They still report that they are ready, but do not see
+    /// each other's writes.
     public var hashKey: [UInt8]?
 
     /// The peer's memory budget, from 2 MiB up to the memory of the machine or its container. Defaults to 64 MiB.
     ///
     /// Three quarters are for the store, including overhead. One eighth is for the near cache and for tracking other peers' near-cache
-    /// entries. A near-cache value is charged its encoded size. The last eighth is for connection buffers. Each buffer is limited to
-    /// `max(1 MiB, 2 * limits.valueBytesMax, memory / 16)`, so the buffers can exceed their share if many peers stop reading. In addition
+    /// entries. A near-cache value counts with its encoded size. The last eighth is for connection buffers. Each buffer can grow to
+    /// `max(1 MiB, 2 * limits.valueBytesMax, memory / 16)`. If many peers stop reading, the buffers can exceed their eighth. In addition
     /// to `memory`, the process needs about 30 MiB for code and tables, plus room for large values in transit.
     public var memory = ByteCount.megabytes(64)
 
     /// The policy that chooses entries to evict when memory is full. It may differ between peers. Defaults to `.tinyLFU`.
     public var eviction = EvictionPolicy.tinyLFU
 
-    /// The advice that this peer neither logs nor shows on its admin page. Empty by default.
+    /// The kinds of advice to omit from this peer's log and admin page. Empty by default.
     public var silencedAdvice: Set<Advice> = []
 
     /// The resource limits that protect this peer from overload.
@@ -63,8 +63,8 @@ public struct CachePeerConfiguration: Sendable {
     /// The highest protocol version that this peer announces. Tests lower it to simulate an older release.
     var maxProtocolVersion = MemberRecord.exactTagsVersion
 
-    /// How long a call waits for another peer to respond, 10 ms...60 s. If this peer has not started yet, a call also waits this long for
-    /// the start. Defaults to 2 s. A call that may run a loader waits longer (`CacheOptions.loadTimeout`).
+    /// How long a call waits for another peer to respond, 10 ms...60 s. A call also waits up to this long for this peer to start. Defaults
+    /// to 2 s. A call that may run a loader waits longer (`CacheOptions.loadTimeout`).
     public var requestTimeout: Duration = .seconds(2)
 
     /// How quickly an unresponsive peer is declared dead. A killed process is always detected within a second. Defaults to `.standard`.
@@ -73,24 +73,24 @@ public struct CachePeerConfiguration: Sendable {
     /// How long a peer waits after losing contact with the majority of its cluster, 0...24 h. The peer then continues without the lost
     /// members. The wait starts when all lost members have been declared dead. Defaults to 30 s.
     ///
-    /// The majority may still be running behind a network partition. During the wait, the peer therefore accepts no writes and reports no
-    /// misses for the keys that it owns. The peer does not wait for members that have left or are known to have crashed.
+    /// During the wait, the peer accepts no writes and reports no misses for its own keys, because the majority may still be running behind
+    /// a network partition. The peer does not wait for members that have left or are known to have crashed.
     public var isolationTimeout: Duration = .seconds(30)
 
     /// How long a peer keeps serving requests after it announces a graceful shutdown, 0...5 min. Defaults to 500 ms.
     public var leaveGrace: Duration = .milliseconds(500)
 
     /// How long a graceful shutdown waits for other peers to fetch this peer's keys, 0...10 min. Defaults to 20 s. With zero, values that
-    /// only this peer stores are lost. Keep `handOverTimeout + leaveGrace` below the time after which the system kills the process.
+    /// only this peer stores are lost. Keep `handOverTimeout + leaveGrace` shorter than the time that the system allows for a shutdown.
     public var handOverTimeout: Duration = .seconds(20)
 
     /// The number of bytes per second that this peer may fetch when it takes over keys, 64 KiB...16 GiB. A higher rate finishes sooner but
     /// slows other requests more. Defaults to 32 MiB.
     public var transferRate = ByteCount.megabytes(32)
 
-    /// The number of peers that must find each other before a new cluster's strict caches (`CacheOptions.readFrom`) become available,
-    /// 1...65,535. Strict caches require this setting, and it must be the same on all peers. Use more than half of the initial peers, so
-    /// that no minority can mistake itself for a new cluster.
+    /// How many peers must find each other before a new cluster serves its strict caches (`CacheOptions.readFrom`), 1...65,535. Strict
+    /// caches require this setting, and it must be the same on all peers. Use more than half of the initial peers, so that no minority can
+    /// mistake itself for a new cluster.
     public var minimumPeers: Int?
 
     /// How long a strict cache waits for a lost quorum to return, 1 s...24 h. During the wait, reads and writes of the affected keys throw.
@@ -98,8 +98,8 @@ public struct CachePeerConfiguration: Sendable {
     /// network partition. Defaults to nil, which never resets.
     public var strictResetAfter: Duration?
 
-    /// A backing store, such as an existing Redis, that keeps values while all peers restart and can hold more than their memory. It must
-    /// be the same on all peers. A cache can opt out with ``CacheOptions/tier``. Defaults to nil, which keeps values only in memory.
+    /// A backing store, such as an existing Redis. Its values survive a restart of all peers, and it can hold more than the peers can. Use
+    /// the same tier on all peers. A cache can opt out with ``CacheOptions/tier``. Defaults to nil, which keeps values only in memory.
     public var tier: Tier?
 
     /// The discovery settings of the other regions, keyed by name. Each region is a separate cluster. When a key is written in this region,
@@ -126,7 +126,7 @@ public struct CachePeerConfiguration: Sendable {
     /// Creates a configuration with default settings for the named cluster.
     public init(cluster: String) { self.cluster = cluster }
 
-    /// Says which setting determines the size limit of values, for error messages.
+    /// Describes the size limit for values and the setting that it comes from. Error messages use this text.
     func describeValueLimit(_ limit: Int) -> String {
         limit == limits.valueBytesMax
             ? "the limit is \(limit): raise \(settingNames.valueBytesMax) on all peers"
@@ -195,14 +195,14 @@ public struct CachePeerConfiguration: Sendable {
         /// value that it would evict, so a scan does not displace hot values. Values written by `set` are always admitted. This policy
         /// saves the most loads, and takes 8 bytes more per entry than ``lru``.
         public static let tinyLFU = EvictionPolicy(kind: .tinyLFU)
-        /// Evicts the least recently used entry, regardless of how often it was used. Access times are approximate. Their resolution is one
-        /// sixteenth of the time in which the store replaces its entire contents.
+        /// Evicts the least recently used entry, regardless of how often it was used. The order of use is approximate. It is accurate to
+        /// about one sixteenth of the stored entries.
         public static let lru = EvictionPolicy(kind: .lru)
         /// An alias for ``tinyLFU``, which incorporates the queues of S3-FIFO.
         public static let s3fifo = tinyLFU
     }
 
-    /// The source of the first peer addresses. It is queried at startup, frequently until a peer is found, and then once a minute.
+    /// Where a peer gets the addresses of other peers. It asks at startup and repeats often until it finds a peer, then once a minute.
     public struct Discovery: Sendable {
         enum Kind: Sendable {
             case none
@@ -256,7 +256,7 @@ public struct CachePeerConfiguration: Sendable {
         ///   - roots: The path of the trusted root or intermediate certificates. A peer's certificate must chain to one of them. The
         ///     system's trust store is not used.
         ///   - names: 1...1,024 DNS names. A certificate needs one of them as a subject alternative name. In `*.cache.internal`, the `*`
-        ///     matches exactly one label. If the root also signs other services' certificates, only this list excludes them.
+        ///     matches exactly one label. If the root also signs certificates for other services, only this list keeps those services out.
         public static func mutualTLS(certificate: String, key: String, roots: String, names: [String]) -> Security {
             Security(kind: .mutualTLS(certificate: certificate, key: key, roots: roots, names: names))
         }
@@ -264,7 +264,7 @@ public struct CachePeerConfiguration: Sendable {
         public static let insecure = Security(kind: .insecure)
     }
 
-    /// The names by which messages refer to settings. A program such as `peercache-node` substitutes the names of its own options.
+    /// The names that messages use for settings. A program such as `peercache-node` substitutes the names of its own options.
     package struct SettingNames: Sendable {
         package var valueBytesMax = "`limits.valueBytesMax`"
         package var memory = "`memory`"
@@ -306,8 +306,8 @@ public struct CachePeerConfiguration: Sendable {
 public protocol PeerDiscovery: Sendable {
     /// Returns the peers' addresses as `host:port`. The list may include this peer's own address.
     ///
-    /// If this throws or returns an empty list, the peer reuses the previous result. Invalid entries are skipped with a warning. A peer can
-    /// only know that it is alone after a call has succeeded without invalid entries. Until then, a peer that has found no other peer stays
-    /// unready. Return an empty list to say that there are no other peers.
+    /// If this throws or returns an empty list, the peer reuses the previous result. Invalid entries are skipped with a warning. A peer
+    /// that has found no other peer stays unready until a call succeeds without invalid entries. Only then does it know that it is alone.
+    /// Return an empty list to say that there are no other peers.
     func peers() async throws -> [String]
 }

@@ -10,7 +10,7 @@ public struct HashRing: Sendable {
         var position: UInt64
         var node: Int
 
-        /// Orders points by position. In the unlikely case of a tie, compares node indices, which follow the order of the nodes' names.
+        /// Orders points by position. Ties are rare and are broken by node index, which amounts to ordering by node name.
         static func < (left: Point, right: Point) -> Bool {
             left.position != right.position ? left.position < right.position : left.node < right.node
         }

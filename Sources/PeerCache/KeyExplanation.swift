@@ -12,7 +12,7 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var isOwnedHere: Bool
     /// The IDs of the key's replicas, starting with the owner.
     public var replicas: [String]
-    /// The ID of the replica whose store this report describes, or nil if none responded. Replicas are tried in order, owner first.
+    /// The ID of the replica that answered the query, or nil if none did. Replicas are tried in order, starting with the owner.
     public var answeredBy: String?
     /// Whether the responding peer has a value for the key.
     public var isHeld: Bool
@@ -25,7 +25,7 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var ttlLeftMilliseconds: Int64?
     /// Whether the key is in this process's near cache.
     public var hasNearCopy: Bool
-    /// The source that served this process's last `get` of the key, not counting near-cache hits, or nil if there was no recent read.
+    /// Where this process's last `get` of the key was served from, or nil if there was no recent read. Near-cache hits are not counted.
     public var lastRead: ReadSource?
     /// The last event for the key on the responding peer, or nil if none is known.
     public var lastEvent: KeyEvent?
@@ -83,20 +83,20 @@ extension KeyExplanation {
 }
 
 extension MembershipView {
-    /// Returns the peer that issued a stamp, if it is a member or was one within the last day.
+    /// Returns the peer that issued a stamp. Returns nil if that peer has not been a member within the last day.
     fileprivate func peer(of stamp: Stamp) -> PeerID? {
         stamp == .zero ? nil : members.first { $0.record.id.originTag == stamp.origin }?.record.id
     }
 }
 
-/// The most recent write or loss of a key's value.
+/// The most recent event for a key: its value was either written or lost.
 public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
     /// The reason why the key has no value, or nil if a value was written or loaded and is still cached.
     public var loss: MissReason?
     /// The milliseconds since the event, or nil if unknown. For an expiry or eviction this is an estimate or a lower bound.
     public var millisecondsAgo: Int64?
-    /// The ID of the peer that stamped the write or removal, or that dropped the value. It is nil if that peer is gone or unknown, for
-    /// example after a removal by tag.
+    /// The ID of the peer that stamped the write or removal. For an expiry or eviction, it is the peer that dropped the value. It is nil if
+    /// the peer is gone or unknown, for example after a removal by tag.
     public var peer: String?
 
     /// A human-readable summary, which omits the peer.

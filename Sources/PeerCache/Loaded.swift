@@ -12,7 +12,7 @@ public struct Loaded<Value: Sendable>: Sendable {
     ///   - ttl: A time to live that overrides the cache's, counted from the start of the load. If `value` is nil, it overrides
     ///     ``CacheOptions/absentFor`` instead.
     ///   - tags: Up to 192 names by which the value can be invalidated. A value with more tags is returned but not stored, and a warning is
-    ///     logged. With nil, a value that encodes to the same bytes as before keeps its old tags, and any other value has no tags.
+    ///     logged. If `tags` is nil, the old tags are kept only if the new value encodes to the same bytes as the old value.
     ///   - isStored: If false, only the reads that are waiting for this load get the result, and the cache keeps the old value.
     public init(_ value: Value?, ttl: Duration? = nil, tags: [String]? = nil, isStored: Bool = true) {
         self.value = value

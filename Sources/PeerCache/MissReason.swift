@@ -2,8 +2,8 @@ internal import PeerCacheEngine
 
 /// The reason why a read found no cached value.
 ///
-/// An owner records why it lost each recent key. The record holds up to half as many keys as the store. It is approximate: a key that was
-/// never cached is reported with another reason in about one of 300 cases.
+/// An owner remembers why it lost each key recently, for up to half as many keys as its store holds. This history is approximate. About one
+/// in 300 keys that were never cached is reported with a wrong reason.
 public enum MissReason: String, Sendable, Hashable, Codable, CaseIterable {
     /// The key was never cached, or was lost too long ago to be remembered.
     case neverHeld = "never_held"
@@ -65,7 +65,7 @@ extension MissReason {
 }
 
 extension Cache {
-    /// Returns why this process's last read of a key missed. Returns nil if that read was a hit or its record has been displaced.
+    /// Returns why this process's last read of a key missed. Returns nil if that read was a hit or is no longer remembered.
     package func lastMiss(_ key: Key) -> MissReason? { untyped.history.lastMiss(untyped.hash(key.keyBytes)).map(MissReason.init) }
 }
 

@@ -17,7 +17,7 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public static let addressUnavailable = Code(kind: .addressUnavailable)
         /// A key is longer than 1,024 bytes. Nothing changed.
         public static let keyTooLong = Code(kind: .keyTooLong)
-        /// A value exceeds the size limit. A `set` has removed the previous value, whereas an `update` has changed nothing.
+        /// A value exceeds the size limit. After a `set`, the previous value is gone. After an `update`, it is unchanged.
         public static let valueTooLarge = Code(kind: .valueTooLarge)
         /// The cache's name is registered with a different key type, value type or codec, here or on the key's owner. Alternatively, a peer
         /// runs an earlier version of PeerCache that lacks the operation. Nothing changed.
@@ -30,7 +30,7 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public static let encodingFailed = Code(kind: .encodingFailed)
         /// A queue was full and nothing was changed. Retry after a pause.
         public static let overloaded = Code(kind: .overloaded)
-        /// A write may or may not take effect, because its response was lost or too few voters of a strict cache stored it.
+        /// A write may or may not take effect. Either the response was lost, or too few voters stored the write in a strict cache.
         public static let indeterminate = Code(kind: .indeterminate)
         /// Too few of a key's voters in a strict cache are reachable. Nothing changed.
         public static let quorumUnavailable = Code(kind: .quorumUnavailable)

@@ -26,7 +26,7 @@ public enum PeerEvent: Sendable, Hashable {
 
     /// A new member has joined, or a member that was declared dead has returned.
     case joined(Member)
-    /// A member has stopped responding to another peer. It keeps its keys for now.
+    /// Some peer has reported that a member is not responding. The member keeps its keys for now.
     case suspected(id: String)
     /// A suspected member has responded.
     case refuted(id: String)
@@ -46,16 +46,16 @@ public enum PeerEvent: Sendable, Hashable {
     case addressUnreachable(String)
     /// Two live members advertise the same address.
     case addressConflict(id: String, other: String)
-    /// More than half of the members from a minute ago are suspected or dead, so this peer is probably partitioned from the cluster.
+    /// More than half of the peers that were members a minute ago are now suspected or dead. This peer is probably cut off by a partition.
     case isolated
     /// The process at an address does not belong to this cluster. Reported at most once in 10 minutes for each address.
     case foreignPeer(address: String, reason: String)
     /// This peer's clock differs from the clock of the peer at `address` by more than 10 seconds. Either a host's clock was wrong when its
-    /// peer started, or a machine was suspended. Check that NTP or chrony is running on both hosts. The peers retry every 5 seconds. They
-    /// connect after one adopts the other's time, which usually happens automatically. Reported at most once in 10 minutes per address.
+    /// peer started, or a machine was suspended. Check that NTP or chrony is running on both hosts. The peers retry every 5 seconds, and
+    /// connect once their clocks agree. Usually one adopts the other's time automatically. Reported at most once in 10 minutes per address.
     case clockSkew(address: String)
     /// This peer has taken a new ID and is rejoining with an empty store, so `joined` is reported again for each member. This happens if an
-    /// older process uses the old ID, for example after a machine was cloned or restored from a snapshot. It also happens if this machine's
+    /// older process has the same ID, for example after a machine was cloned or restored from a snapshot. It also happens if this machine's
     /// clock was ahead when the peer started. Without a secret, anyone who can reach the port can trigger this event.
     case duplicateIdentity(old: String, new: String)
     /// The subscriber fell behind, so its unread events were replaced by this list of the current members.

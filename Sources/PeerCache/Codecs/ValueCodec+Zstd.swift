@@ -31,7 +31,7 @@ struct DecompressionError: Error { let reason: String }
 
 /// Wraps libzstd for the compressing codec. The first `headerBytes` bytes of a value are never compressed.
 private enum Zstandard {
-    /// The prefix that marks a value as compressed. To avoid ambiguity, a value that already starts with it is always compressed.
+    /// The prefix of every compressed value. A value that happens to start with it is always compressed, so that it is not misread.
     private static let magicNumber: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
 
     /// Returns the compressed value, or nil if it should be stored uncompressed.
@@ -76,7 +76,7 @@ private enum Zstandard {
 
     // MARK: Contexts
 
-    /// The working memory of libzstd, a few hundred kilobytes for each value that is being compressed.
+    /// The working memory that libzstd needs to process one value at a time. It takes a few hundred kilobytes.
     private struct Context: @unchecked Sendable {  // `ContextPool.with` gives it to only one thread at a time.
         let compressing = ZSTD_createCCtx()
         let inflating = ZSTD_createDCtx()
@@ -87,7 +87,7 @@ private enum Zstandard {
         }
     }
 
-    /// A pool of contexts. Creating one takes longer than compressing a small value.
+    /// A pool that reuses contexts, because creating a context takes longer than compressing a small value.
     private final class ContextPool: Sendable {
         private static let idleMax = 16
         private let idle = Lock<[Context]>([])

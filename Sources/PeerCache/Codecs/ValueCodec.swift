@@ -80,10 +80,10 @@ extension ValueCodec where Value == String {
 extension ValueCodec {
     /// Returns a codec that stores each value with its version in the data source, such as a row version, change number or commit time.
     ///
-    /// The version takes eight bytes. A lower version never replaces a cached value or removal, even if it is written later. A loader or
-    /// writer that reads from a lagging database replica therefore cannot restore an old value. A `set` of a lower version is silently
-    /// ignored, and a load of a lower version is returned but not stored. The version is forgotten when the value is evicted or expires. In
-    /// a versioned cache, ``Cache/remove(_:)`` throws `.invalidConfiguration`, so use ``Cache/remove(_:sourceVersion:)``.
+    /// The version takes eight bytes. A value with a lower version never replaces a cached value or a removal, even if it is written later.
+    /// Old data from a lagging database replica therefore cannot overwrite newer data. In that case, `set` silently does nothing, and a
+    /// load returns its value without storing it. The version is forgotten when the value is evicted or expires. In a versioned cache,
+    /// ``Cache/remove(_:)`` throws `.invalidConfiguration`, so use ``Cache/remove(_:sourceVersion:)``.
     /// - Parameter version: Returns a value's version. The versions of a key must never decrease, whichever process reads them.
     public func versioned(by version: @escaping @Sendable (Value) -> UInt64) -> ValueCodec {
         var codec = ValueCodec(
@@ -112,7 +112,7 @@ extension CodingStack {
         json.withUnsafeReadableBytes { bytes in
             var depth = 0, deepest = 0, isInString = false, isEscaped = false
             for byte in bytes {
-                // A zero byte means UTF-16 or UTF-32, which `JSONDecoder` accepts but this scan cannot parse, so assume the maximum depth.
+                // A zero byte indicates UTF-16 or UTF-32. `JSONDecoder` accepts both, but this scan cannot parse them, so assume the worst.
                 if byte == 0 { return .max }
                 if isInString {
                     isInString = isEscaped || byte != UInt8(ascii: "\"")

@@ -1,4 +1,4 @@
-/// Detects cached types with reference semantics, which would let one reader mutate a value that another reader shares.
+/// Detects cached types that have reference semantics. With such a type, one reader could mutate a value that other readers share.
 enum ValueType {
     /// Returns whether a type is a class or actor, or an optional or collection of such objects. Returns false for a structure that
     /// contains references, because even `String` and `Data` contain references.

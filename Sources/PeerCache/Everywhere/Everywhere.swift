@@ -9,11 +9,11 @@ public struct Everywhere<Value: Sendable>: Sendable {
 
     /// The latest value that this instance has received, or else the initial value. Reading it never suspends, decodes, locks or allocates.
     ///
-    /// `settings.value.showsPrices` copies only that field, and retains only the references within it.
+    /// Reading one field, as in `settings.value.showsPrices`, copies only that field and retains only that field's references.
     @inlinable
     public var value: Value {
-        // `_read` yields the value in place, while the object that holds the value is pinned. Swift copies the value and ends this access
-        // before the caller continues. The object is therefore never pinned during user code or across a suspension.
+        // The object that holds the value is pinned while `_read` yields. Swift copies the value and ends the access before the caller
+        // continues, so the object is never pinned during user code or across a suspension.
         _read {
             let hit = reader.enter()
             defer {
@@ -43,10 +43,10 @@ public struct Everywhere<Value: Sendable>: Sendable {
     /// Loads the value in this process, and returns when every instance has this value or a newer one. Call this on one instance after
     /// changing the data that the loader reads.
     ///
-    /// This does not wait for a running refresh. If a reload is running, further calls share one load, which starts within a second.
+    /// This does not wait for a running refresh. Calls made during another reload share one new load, which starts within a second.
     /// - Throws: The loader's error, or `.loadTimedOut` after 60 s. In both cases the previous value remains. Throws `.indeterminate` if an
-    ///   instance does not acknowledge within 15 s. That instance gets the value once it is reachable. Also throws `.indeterminate` if an
-    ///   instance uses a different type or codec, and therefore loads its own value. Throws `.invalidConfiguration` if a parameter is
+    ///   instance does not acknowledge within 15 s. That instance gets the value when it becomes reachable. Also throws `.indeterminate` if
+    ///   an instance uses a different type or codec, and so has to load its own value. Throws `.invalidConfiguration` if a parameter is
     ///   invalid or this process is an observer, which cannot distribute a value. Also `.valueTooLarge`, `.encodingFailed`, `.overloaded`,
     ///   `.notRunning` and `.shuttingDown`. After a `CancellationError`, the load continues.
     public func reload() async throws { try await PeerCacheError.converting(storage.reload) }
@@ -87,7 +87,7 @@ extension CachePeer {
                     guard bytes.readableBytes <= valueBytesMax else {
                         throw PeerCacheError(.valueTooLarge, "The everywhere value \"\(name)\" has \(bytes.readableBytes) bytes; \(limit)")
                     }
-                    // Fingerprint the decoded value, as the receivers do. The loaded value may differ in properties that are not encoded.
+                    // Fingerprint the decoded value, because the receivers do so too. The original may have properties that encoding drops.
                     let schema = (try? codec.decode(bytes)).map { ValueSchema.fingerprint(of: $0) } ?? 0
                     return EverywhereValue.Content(bytes: bytes, object: NearBox(value), schema: schema)
                 },

@@ -1,9 +1,9 @@
 internal import PeerCacheEngine
 
-/// Gives ``Everywhere`` access to the current object through raw pointers, so that reads avoid contention on shared reference counts.
+/// Gives ``Everywhere`` access to the current object. It uses raw pointers, so that readers do not contend on a reference count.
 ///
-/// `@unchecked Sendable` is safe because the pointees are thread-safe and live as long as the ``EverywhereValue``, which retains the near
-/// store. Code that uses a reader must keep the ``EverywhereValue`` alive.
+/// `@unchecked Sendable` is safe because the pointees are thread-safe. They all live as long as the ``EverywhereValue``, which retains the
+/// near store. Code that uses a reader must keep the ``EverywhereValue`` alive.
 @usableFromInline
 struct EverywhereReader: @unchecked Sendable {  // See above for why this is safe.
     typealias ObjectPointer = UnsafeMutablePointer<Atomic<UnsafeRawPointer>>
@@ -14,7 +14,7 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
 
     init(_ value: EverywhereValue) { (readers, pointer, self.value) = (value.near.readers, value.currentObject, .passUnretained(value)) }
 
-    /// An object that stays alive until it is passed to ``leave(_:)``.
+    /// A pinned object. The object stays alive until this hit is passed to ``leave(_:)``.
     @usableFromInline
     struct Hit {
         @usableFromInline let object: UnsafeRawPointer

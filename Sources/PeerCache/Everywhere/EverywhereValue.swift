@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// The type-erased state behind an ``Everywhere`` handle. It runs the loads and sends the requests that its ``EverywhereMachine`` asks for.
+/// The type-erased state behind an ``Everywhere`` handle. Its ``EverywhereMachine`` decides what to do, and this class performs the I/O.
 ///
 /// `@unchecked Sendable` is safe because `currentObject` is only assigned in `init` and points to an atomic, and all other properties are
 /// `Sendable` constants.
@@ -24,8 +24,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var tasks: [UInt64: UInt64] = [:]
         /// The number of callers that need the first value now. They have given up waiting for this peer to join its cluster.
         var urgentWaiters = 0
-        /// The deadline for this instance's first load, in monotonic nanoseconds. If the load misses the deadline, readers get a value that
-        /// another version of the application loaded, even though that value may lack some properties.
+        /// The deadline for this instance's first load, in monotonic nanoseconds. See `fallBackIfLocalLoadHangs()`.
         var fallbackAt: Int64?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
@@ -145,8 +144,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
     }
 
-    /// If the first local load hangs, serves the value from another version of the application. That value may lack some properties, but is
-    /// better than the initial value.
+    /// If this instance's first load hangs, falls back to a value that another version of the application has loaded. That value may lack
+    /// some properties, but is better than the initial value.
     private func fallBackIfLocalLoadHangs() {
         let old: UnsafeRawPointer? = state.withLock { state in
             guard state.machine.visibleStamp == .zero, state.machine.latestStamp > .zero, let latest = state.latest else {
@@ -177,8 +176,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         // Start the task under the lock, so that it cannot finish before it is registered.
         let isStarted = state.withLock { state in
             state.tasks[number] = loaders.start { [self] in
-                // Take the stamp inside the task, because the task may start late. If the stamp were older, a load that read older data
-                // could replace this load's result. The stamp must also exceed the current value's stamp, or the result would be rejected.
+                // Take the stamp inside the task, because the task may start late. A stamp that was taken earlier could lose to another
+                // load that read older data.
+                // The stamp must also exceed the current value's stamp, or the result would be rejected.
                 let localStamp = self.state.withLock { $0.machine.latestStamp }
                 let stamp = cluster.makeStamp(above: localStamp)
                 do { self.handleLoadResult(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
@@ -218,7 +218,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         step()
     }
 
-    /// Logs the first of a series of load failures. If readers still see the initial value, serves a value from another app version.
+    /// Handles a failed load. If readers still see the initial value, falls back to a value from another version of the application. Logs a
+    /// warning, unless the previous load also failed.
     private func fallBackAndWarn() {
         retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.latest.map { publish($0.object) } : nil })
         let error: (any Error)? = state.withLock { state in
@@ -231,16 +232,16 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
     }
 
-    /// Stores a value in `latest`, if the state machine accepts the value. If this replaces the object that readers see, returns the old
-    /// object, which the caller must pass to ``retire(_:)`` after unlocking.
+    /// Stores a value in `latest` if the state machine accepts it.
     /// - Parameter schema: The value's fingerprint, computed by the instance that loaded the value.
+    /// - Returns: The object that readers saw before, if it was replaced. Pass it to ``retire(_:)`` after releasing the lock.
     private func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
         guard state.machine.accept(stamp, isComplete: schema == content.schema) else { return nil }
         (state.latest, state.loadedSchema) = (content, schema)
         return state.machine.visibleStamp == stamp ? publish(content.object) : nil
     }
 
-    /// Replaces the object that readers see. Call it under the lock, and ``retire(_:)`` the result after releasing the lock.
+    /// Replaces the object that readers see. Call this with the lock held. After unlocking, pass the result to ``retire(_:)``.
     private func publish(_ object: any AnyObject & Sendable) -> UnsafeRawPointer {
         currentObject.pointee.exchange(
             UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(object).toOpaque()), ordering: .acquiringAndReleasing)
@@ -280,7 +281,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
     }
 
-    /// Warns once that another instance uses a different type or codec. Each version loads its own value until the deploy ends.
+    /// Warns once that another instance uses a different type or codec. Until the deploy ends, old and new instances load separately.
     private func reportIncompatible(with other: PeerID) -> EverywhereMachine.Response {
         if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
             cluster.logger.warning(
@@ -308,7 +309,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let (result, bytes, schema, localStamp) = state.withLock { state in
             Self.updateMembership(cluster.routing, &state.machine)
             let localStamp = state.machine.latestStamp
-            // Observers accept no requests, so this instance cannot fetch a newer value from an observer. Treat such a value as equal.
+            // This instance cannot fetch from an observer, which accepts no requests. If an observer's value is newer, treat it as equal.
             let result: EverywhereMachine.ComparisonResult =
                 reply.connection.role == .observer
                 ? localStamp > stamp ? .newer : .same(isAcknowledged: true)
@@ -335,7 +336,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
         func isFinished() -> Bool { stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped }
         let loadDeadline = deadline(after: timeout)
-        // Give the peer time to find its cluster first, so that a joining instance does not query the data source.
+        // Give the peer time to find its cluster first. It can then fetch the value instead of querying the data source.
         if await !changes.wait(until: min(loadDeadline, deadline(after: cluster.requestTimeout)), for: isFinished) {
             try Task.checkCancellation()
             if case .idle = cluster.lifecycle.currentPhase {
@@ -361,8 +362,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
         try await cluster.lifecycle.waitUntilStarted()
-        // If another instance's value has replaced our result, load once more, which gives our result a higher stamp. This is needed
-        // because the other instance's clock may be ahead. Its value can then have the higher stamp although it was loaded first.
+        // A value from another instance may replace our result even though it was loaded earlier, because that instance's clock may be
+        // ahead. In that case, load once more. The second result gets a higher stamp than that instance's value.
         var confirmationTime = Self.ackTimeoutNanoseconds
         if try await loadClusterWide(within: &confirmationTime) { _ = try await loadClusterWide(within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
@@ -391,7 +392,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
         defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
-        // Also wait until this peer has joined its cluster, because only then does it know which instances need the value.
+        // Also wait until this peer has joined its cluster. Until then, it does not know which instances need the value.
         let isEverywhere = await changes.wait(until: deadline) {
             isStopped() || cluster.lifecycle.isRunning && state.withLock { $0.machine.isEverywhere(number) }
         }

@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// The registry of a peer's ``Everywhere`` values. It forwards periodic timer events and other peers' requests to the values.
+/// The registry of a peer's ``Everywhere`` values. It forwards timer ticks and incoming requests to those values.
 final class EverywhereValues: Plugin {
     private struct State {
         var all: [EverywhereValue] = []

@@ -1,18 +1,18 @@
 internal import PeerCacheEngine
 
-/// Computes a fingerprint of the stored properties in a value, at any depth.
+/// Computes a fingerprint of a value's stored properties, including nested ones.
 ///
-/// If a deploy adds an optional property, new instances decode values from old instances without an error, but the property is nil. To
-/// reveal such incomplete values, the instance that loads an ``Everywhere`` value sends this fingerprint with it. The sender and the
-/// receiver both compute the fingerprint from the decoded value, so the results differ only if their types differ.
+/// Suppose that a deploy adds an optional property. New instances can still decode values from old instances, but the property is nil. To
+/// detect this, the instance that loads an ``Everywhere`` value sends a fingerprint with it, and the receiver computes its own. Both use
+/// the decoded value, so the fingerprints differ only if the two instances define the type differently.
 struct ValueSchema {
     /// The hashes of the properties seen so far, each in the form "Type.property".
     private var properties: Set<UInt64> = []
-    /// The types whose properties have all been seen, at any depth. Further values of these types are skipped, to keep large arrays cheap.
+    /// The types whose properties, including nested ones, have all been seen. Skipping further values of them keeps large arrays cheap.
     private var exhaustedTypes: Set<ObjectIdentifier> = []
     /// The types whose properties are in `properties`.
     private var recordedTypes: Set<ObjectIdentifier> = []
-    /// The visited objects. They are retained because a mirror may create temporary objects, whose addresses could otherwise be reused.
+    /// The visited objects. They are retained so that their addresses are not reused. A mirror may create objects that are only temporary.
     private var objects: [ObjectIdentifier: AnyObject] = [:]
 
     private static let depthMax = 64
@@ -24,7 +24,7 @@ struct ValueSchema {
         return schema.properties.reduce(0, &+)
     }
 
-    /// Records a value's properties. Returns true if this value has revealed all properties that any value of its type can have.
+    /// Records a value's properties. Returns true if other values of the same type cannot reveal any further properties.
     private mutating func visit(_ value: Any, depth: Int) -> Bool {
         let type = ObjectIdentifier(Swift.type(of: value))
         if exhaustedTypes.contains(type) { return true }
@@ -35,7 +35,7 @@ struct ValueSchema {
         case .optional, .collection, .set, .dictionary:
             isExhausted = mirror.children.contains { visit($0.value, depth: depth + 1) }
         case .enum:
-            // The enum's other cases may have different associated values, so only an enum with raw values counts as fully seen.
+            // Other cases of the enum may have other associated values. Only an enum with raw values is known to have none.
             for child in mirror.children { _ = visit(child.value, depth: depth + 1) }
             isExhausted = value is any RawRepresentable
         case .class:

@@ -26,9 +26,9 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
     private struct State {
         var batches: [UInt64: Batch] = [:]
-        /// The batch that still accepts keys, for each origin. Origins are kept apart so that a loader's own reads never join a batch of
-        /// new requests. If they did, the loader would wait for that batch, whose loader would in turn wait for a later batch. Under steady
-        /// traffic, the first loader would never finish.
+        /// The batch that still accepts keys, for each origin. A loader's own reads must not join a batch of new requests. Otherwise the
+        /// loader would wait for that batch, and that batch's loader would wait for the next one. Under steady traffic, this chain would
+        /// never end.
         var openBatches: [Origin: UInt64] = [:]
         var lastID: UInt64 = 0
 
@@ -44,7 +44,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     private let loader: Loader
 
     private static var pause: Duration { .milliseconds(1) }
-    /// The maximum number of times that a batch pauses for more keys. This bounds the batch's delay while keys keep arriving.
+    /// How many times a batch may pause to wait for more keys. Without this limit, a steady stream of keys would keep delaying the batch.
     private static var pausesMax: Int { 10 }
 
     init(countMax: Int, _ tasks: TaskOwner, _ loader: @escaping Loader) {
@@ -135,7 +135,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
                 waiting.waiter.resume(with: result.map { $0[waiting.key] ?? Loaded(nil) })
             }
         }
-        // Waiters remain only if a key type produces different bytes on each call. Report their keys as absent.
+        // A waiter is left over only if its key type produces different bytes on each call. Report such keys as absent.
         let remaining = state.withLock { $0.batches.removeValue(forKey: batch)?.waiters ?? [:] }
         for waiting in remaining.values { waiting.waiter.resume(returning: Loaded(nil)) }
     }

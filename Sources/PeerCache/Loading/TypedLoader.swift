@@ -24,8 +24,8 @@ struct PreviousValue<Value: Sendable> {
         (self.value, self.found) = (value, found)
     }
 
-    /// Returns the old value's tags if `bytes` encodes the same value, and no tags otherwise. `bytes` is compared with the stored bytes and
-    /// with a fresh encoding of the old value. These two can differ, because decoding can reorder a set's elements.
+    /// Returns the old value's tags if `bytes` encodes the same value, and no tags otherwise. Decoding can reorder a set's elements, so the
+    /// old value may not encode to its stored bytes again. `bytes` may therefore match either the stored bytes or a fresh encoding.
     func tags(of bytes: ByteBuffer, _ codec: ValueCodec<Value>) -> ValueTags {
         !found.tags.isEmpty && (bytes == found.bytes || (try? codec.encode(value)) == bytes) ? found.tags : .empty
     }

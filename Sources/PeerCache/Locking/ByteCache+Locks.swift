@@ -5,7 +5,7 @@ extension ByteCache {
     /// Whether the cache is strict, in which case it supports only reads and plain writes.
     package var isStrict: Bool { cache.options.quorumSizes != nil }
 
-    /// Throws if the cache is strict. The error is the same one that ``change(_:_:)`` throws in a strict cache.
+    /// Throws if the cache is strict, with the same error as ``change(_:_:)``.
     package func rejectIfStrict() throws { if isStrict { throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache) } }
 
     /// Locks keys and reads them without running loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
@@ -27,7 +27,7 @@ extension ByteCache {
         } catch let error as any CodedError { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    /// In a strict cache, waits until no transaction is writing the keys. Other caches need no wait, because the owner delays the read.
+    /// In a strict cache, waits until no transaction is writing the keys. In other caches, the owner makes the read wait instead.
     package func waitToRead(_ keys: [[UInt8]]) async throws {
         let untyped = cache
         guard let voters = VoterLocks(untyped) else { return }
@@ -35,16 +35,16 @@ extension ByteCache {
         await voters.waitToRead(keys.map(untyped.key))
     }
 
-    /// In a strict cache, locks the keys while `write` runs, so that a plain write cannot land inside a transaction. Other caches need no
-    /// lock, because the key's owner delays the write.
+    /// In a strict cache, locks the keys while `write` runs, so that the write cannot happen in the middle of a transaction. In other
+    /// caches, the key's owner makes the write wait instead.
     package func excludingTransactions<Result>(on keys: [[UInt8]], _ write: () async throws -> Result) async throws -> Result {
         guard cache.votes != nil else { return try await write() }
         func attempt() async throws -> LockedKeys? {
             let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
             return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
         }
-        // Make up to three short attempts, which together outlast a stalled peer's lock. We avoid one long attempt, because a lock expires
-        // only after its deadline. If we stalled, a lock with a distant deadline would block other callers for a long time.
+        // Make up to three short attempts. Together they last long enough for a stalled peer's lock to expire. One long attempt would give
+        // our own lock a late deadline. If this peer then stalled, that lock would block other callers for a long time.
         var locked: LockedKeys?
         for attemptsLeft in (0..<3).reversed() where locked == nil {
             do { locked = try await attempt() } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
@@ -66,7 +66,7 @@ extension ByteCache {
         try await Deadline.limit(to: deadline, body)
     }
 
-    /// The cluster's current time. An owner that gets a request from this peer afterwards gives its next writes higher stamps than this.
+    /// The cluster's current time. Once an owner has received a later request from this peer, its new stamps are higher than this time.
     package var now: Stamp { Stamp(clock: cache.cluster.clock.reading(), origin: .max) }
 
     /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.
@@ -76,7 +76,7 @@ extension ByteCache {
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
         guard untyped.votes == nil, await validate(keys.map(untyped.key), since: stamp, untyped) else { return false }
-        // Also check that the placement is unchanged. If an owner just left, `validate` skipped it, and a replica may have served the read.
+        // Also check that the placement is unchanged. `validate` skips an owner that has just left, but a replica may have served its keys.
         return !untyped.writes.gate.hasChanged(since: stamp)
     }
 
@@ -92,8 +92,8 @@ extension ByteCache {
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
-                        // Wait for a full request timeout, even past the command's deadline. We skip any owner that times out, so a shorter
-                        // timeout could make us skip a healthy owner.
+                        // Wait for a full request timeout, even past the command's deadline. An owner that times out is skipped, and a
+                        // shorter timeout could skip a healthy owner.
                         let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
                         let message = untyped.message(.validate(since: stamp), body: batch.encoded)
                         switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {

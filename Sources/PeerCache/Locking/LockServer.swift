@@ -4,7 +4,7 @@ internal import PeerCacheEngine
 struct LockServer: Plugin {
     let callers: RemoteCallers
 
-    /// The longest time that a request may wait for a lock. A lock's expiry follows from this wait, so this also bounds its lifetime.
+    /// The longest that a request may wait for a lock. This also limits a lock's lifetime, because its expiry is computed from the wait.
     private static let lockWaitMillisecondsMax: UInt64 = 60_000
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
@@ -55,7 +55,7 @@ struct LockServer: Plugin {
         }
     }
 
-    /// Runs `body` in a task, and registers the request first so that a later `unlock` can abort it.
+    /// Registers the request, so that a later `unlock` can abort it, and then runs `body` in a task.
     private func startLocking(_ request: CacheRequest, _ token: UInt64, _ body: @escaping @Sendable () async -> Void) {
         let queue = request.cache.updateQueue
         queue.beginRequest(of: token)

@@ -1,10 +1,10 @@
 package import PeerCacheEngine
 
-/// The keys of one cache that a transaction has locked at their owners, or at their voters if the cache is strict
+/// The keys that a transaction has locked in one cache. The locks are held at the keys' owners, or at their voters in a strict cache
 /// (`Protocol.md, "Key locks"`).
 ///
 /// This is two-phase locking. The caller locks and reads all keys, computes its result, and writes each changed key. Writing a key releases
-/// its lock. All callers lock owners and keys in the same order, so they cannot deadlock.
+/// its lock. All callers visit the owners and lock the keys in the same order, so they cannot deadlock.
 package struct LockedKeys: Sendable {
     package enum Mode: Sendable {
         /// Reads the keys without locking them.
@@ -34,12 +34,12 @@ package struct LockedKeys: Sendable {
     /// The error for values whose total size exceeds the caller's limit.
     package struct TooLarge: Error {}
 
-    /// The error for a lock that an owner cannot grant now. The caller must release its locks in all caches before it retries, because a
-    /// placement change may be waiting for them.
+    /// The error for a lock that an owner cannot grant now. Before it retries, the caller must release its locks in all caches, because a
+    /// placement change may be waiting for those locks.
     private struct Refused: Error {}
 
-    /// How long after its lock deadline (see ``ByteCache/lock(_:_:valueBytesMax:until:)``) a caller may still begin to write. Locks outlive
-    /// the deadline by a grace period. This limit is half of that period, which leaves the other half for completing the writes.
+    /// How long after the lock deadline a caller may still start writing (see ``ByteCache/lock(_:_:valueBytesMax:until:)``). Locks stay
+    /// valid for a grace period after that deadline. The writes must start in its first half, so that they have time to finish.
     package static let commitNanosecondsMax = KeyLock.graceNanoseconds / 2
 
     package private(set) var entries: [[UInt8]: Entry] = [:]
@@ -51,8 +51,8 @@ package struct LockedKeys: Sendable {
     private let start: (nanoseconds: Int64, stamp: Stamp)
     private var cluster: Cluster { cache.cluster }
 
-    /// Whether an owner may have expired a lock early in order to move keys to another peer (see ``PlacementGate``). If so, the values may
-    /// be inconsistent and the caller must discard them.
+    /// Whether a lock may have expired early. An owner expires locks early if it has to move keys to another peer (see ``PlacementGate``).
+    /// If this is true, the values may be inconsistent and the caller must discard them.
     package var mayHaveExpiredEarly: Bool {
         guard lock.token != 0, cache.votes == nil else { return false }
         let gate = cache.writes.gate, timeout = gate.timeouts.withLock { $0.idle }
@@ -61,7 +61,7 @@ package struct LockedKeys: Sendable {
 
     // MARK: Locking
 
-    /// Runs `body`, and retries it whenever an owner refuses one of its locks, until the locks' deadline passes.
+    /// Runs `body`, and runs it again whenever an owner refuses a lock. Gives up when the lock deadline has passed.
     /// - Parameter body: Calls ``ByteCache/lock(_:_:valueBytesMax:until:)``, and must release all of its locks if that throws.
     package static func retrying<Result>(_ body: () async throws -> Result) async throws -> Result {
         while true {
@@ -206,7 +206,7 @@ package struct LockedKeys: Sendable {
     /// Records a hit or a miss for each key of a strict cache, because reading the keys under a lock does not update those metrics.
     package func countReads() { for (key, entry) in entries { cache.recordRead(cache.key(key), entry.source) } }
 
-    /// Releases the remaining locks. No reply is needed, because a lock also ends when its lease expires or its connection closes.
+    /// Releases the remaining locks without waiting for replies. If a message is lost, the lock still expires or ends with its connection.
     /// - Parameter retained: The keys to leave locked. Each of them is unlocked when it is written.
     package func release(except retained: Set<[UInt8]> = []) {
         for (owner, keys) in requestedKeys { release(keys.subtracting(retained).map(cache.key), at: owner) }
@@ -227,7 +227,7 @@ package struct LockedKeys: Sendable {
 
     /// Writes a locked key and releases its lock.
     /// - Parameter isOverwrite: Whether the new value is independent of the old one.
-    /// - Returns: False if the owner has not acknowledged the write, for example because it has failed or the lock has expired. The caller
+    /// - Returns: False if the owner did not acknowledge the write, for example because the owner crashed or the lock expired. The caller
     ///   then calls ``writeWithoutLock(_:to:)``.
     /// - Throws: `.indeterminate` if the lock of a strict cache has expired, or the errors of any write.
     package func writeIfLocked(_ change: ByteCache.Change, to bytes: [UInt8], isOverwrite: Bool = false) async throws -> Bool {
@@ -253,16 +253,16 @@ package struct LockedKeys: Sendable {
 
     /// Uses a compare-and-set to write a key whose lock was lost.
     ///
-    /// Write all keys that are still locked first. This call may wait for the key to move to a new owner, and that move may in turn be
-    /// waiting for the remaining locks.
+    /// Call this only after writing all keys that are still locked. This call may wait for the key to move to a new owner, and that move
+    /// may in turn be waiting for the remaining locks.
     /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
     package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
         guard let entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.cached != nil) else {
             return
         }
         func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
-            // Write only if the key's stamp is unchanged. If the key already has the value that we want, we still cannot report success.
-            // Another client may have written that value, and our unacknowledged `writeIfLocked` may have failed.
+            // Write only if the key's stamp is unchanged. Finding the value that we wanted to write does not prove that our unacknowledged
+            // `writeIfLocked` succeeded, because another client may have written the same value.
             if found?.stamp == entry.cached?.stamp { return (.write(content, preserving: preserved), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
             // The old value has expired. If the new value inherits that expiry, it has expired too, so skip the write.

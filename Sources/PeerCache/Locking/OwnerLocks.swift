@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// Locks, reads and validates keys on their owner, for local ``LockedKeys`` and for requests from other peers.
+/// Locks, reads and validates keys on their owner. It serves both this peer's ``LockedKeys`` and requests from other peers.
 struct OwnerLocks {
     let cache: UntypedCache
 
@@ -14,8 +14,8 @@ struct OwnerLocks {
     /// - Returns: The states of the keys that were read. The result is empty unless this peer serves all of `keys`.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [VersionedValue] {
         var values: [VersionedValue] = [], bytes = 0
-        // Check every key instead of stopping at the first failure, because the check also prioritizes the transfer of a key's slot to this
-        // peer. All missing slots are then fetched together, so the caller does not have to retry once per slot.
+        // Call `admitRequest` for every key, even after it has refused one. If the key's slot has not arrived yet, the call moves the slot
+        // up in the transfer queue. All missing slots then arrive together, so the caller need not retry once per slot.
         let routing = cluster.routing
         guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
         for key in keys {
@@ -40,7 +40,7 @@ struct OwnerLocks {
 
     /// Whether this peer serves the key, no transaction is about to write it, and it has not been written since `stamp`.
     func isUnchanged(_ key: HashedKey, since stamp: Stamp) -> Bool {
-        // Check the lock first. In the other order, a transaction could write the key and unlock it between the two checks, unnoticed.
+        // Check the lock before the stamp. Otherwise we could miss a transaction that writes and unlocks the key between the checks.
         cache.replicator.isServing(key.hash) && !cache.updateQueue.blocksRead(of: key.bytes) && cache.knownStamp(key) <= stamp
     }
 }

@@ -2,13 +2,13 @@ internal import PeerCacheEngine
 
 /// Takes or waits for key locks in a strict cache. ``LockedKeys`` and single-key commands use it (`Protocol.md, "Key locks"`).
 ///
-/// A key is locked at each of its voters (replicas) that is reachable. Every read or write quorum overlaps every write quorum, so at least
-/// one voter sees both of two conflicting commands. This holds even if another voter is down or has just been replaced. The locks carry no
-/// data, and the quorum protocol ignores them.
+/// A key is locked at all of its reachable voters (replicas). Every quorum overlaps every write quorum, so if two commands conflict, at
+/// least one voter sees both. This holds even if another voter is down or has just been replaced. The locks carry no data, and the quorum
+/// protocol ignores them.
 struct VoterLocks: Sendable {
-    /// A key is locked on at least this many peers. With fewer, two peers that join together could replace every peer that has the lock.
+    /// The minimum number of peers that lock a key. With fewer, two peers that join at once could replace all peers that hold the lock.
     private static let votersMin = 3
-    /// How long a read waits for a voter. An ordinary transaction's locks expire before this time is up.
+    /// How long a read waits for a voter. This is long enough for the locks of an ordinary transaction to expire.
     private static let readTimeout = RequestTimeout(.seconds(6))
 
     let cache: UntypedCache

@@ -229,7 +229,7 @@ extension Metric {
         Metric(name: name, kind: .counter, help: help, source: .read { [MetricSample($0.labels, nil, .count(read($0)))] })
     }
 
-    /// Per-peer series are omitted if there are more connections than this, because their number grows quadratically with the cluster.
+    /// With more connections than this, the per-peer series are omitted. The number of series grows with the square of the cluster size.
     private static let linksMax = 32
 
     private static func link(_ name: String, _ help: String, _ read: @escaping @Sendable (TrafficCounters) -> MetricSample.Value) -> Metric

@@ -6,7 +6,7 @@ struct Metric: Sendable {
     enum Kind: String, Sendable { case counter, gauge, histogram }
 
     enum Source: Sendable {
-        /// Each cache has one sample for each listed counter. If there are several counters, `value` is the value of ``Metric/label``.
+        /// Each cache reports one sample per listed counter. If there are several counters, ``Metric/label`` is set to each one's `value`.
         case caches([(value: String?, counter: CacheCounter)])
         case peer(PeerCounter)
         case read(@Sendable (PeerStatistics) -> [MetricSample])

@@ -1,8 +1,8 @@
 internal import PeerCacheEngine
 internal import CoreMetrics
 
-/// Reports ``Metric/all`` to swift-metrics every second. A counter is reported as its increase since the last report. A histogram is
-/// reported as a limited number of durations with the same distribution.
+/// Reports ``Metric/all`` to swift-metrics every second. A counter is reported as its increase since the last report. For a histogram, the
+/// reporter records a limited number of durations that approximate the histogram's distribution.
 final class MetricsReporter: Sendable {
     private struct Key: Hashable {
         let metric: Int
@@ -27,8 +27,8 @@ final class MetricsReporter: Sendable {
 
     init(factory: any MetricsFactory) { self.factory = factory }
 
-    /// Creates a new cache's counters, so that they exist with a value of 0 before the first report. Existing counters are left unchanged,
-    /// because a name can be registered again with other types.
+    /// Creates a new cache's counters, so that they exist with a value of 0 before the first report. The counters may already exist,
+    /// because a cache's name can be registered again with other types. In that case they are left unchanged.
     func register(_ labels: MetricLabels) {
         state.withLock { state in
             for (index, metric) in Metric.all.enumerated() {
@@ -42,8 +42,8 @@ final class MetricsReporter: Sendable {
 
     private typealias Sample = (index: Int, metric: Metric, sample: MetricSample)
 
-    /// Reads all samples. Call this before taking the reporter's lock, to avoid a deadlock. Some samples need a lock that is held during
-    /// cache registration, and cache registration waits for the reporter's lock.
+    /// Reads all samples. Calling this with the reporter's lock held could deadlock. Some samples need a second lock, and cache
+    /// registration holds that second lock while it waits for the reporter's lock.
     private static func samples(_ stats: PeerStatistics) -> [Sample] {
         Metric.all.enumerated().flatMap { index, metric -> [Sample] in
             if metric.isProcessMetric || metric.name == Metric.loadDuration { return [] }
@@ -69,7 +69,7 @@ final class MetricsReporter: Sendable {
             state.round += 1
             for (index, metric, sample) in samples { report(index, metric, sample, &state) }
             // Destroy the series that no longer have samples. Otherwise the series of departed peers would accumulate with every deploy.
-            // Wait for one more report first, because a series may belong to a cache that was registered after `stats` was captured.
+            // Keep such a series for one more report, because its cache may have been registered just after `stats` was captured.
             for (key, entry) in state.handlers where entry.round + 1 < state.round {
                 entry.handler.destroy()
                 state.handlers[key] = nil
@@ -120,8 +120,8 @@ extension MetricsReporter.Handler {
     /// Returns the increase since the last report. A lower total means that the counter was reset by a new connection.
     private static func delta(_ reported: UInt64, _ total: UInt64) -> UInt64 { total >= reported ? total - reported : total }
 
-    /// Records each histogram bucket's midpoint on `timer`, once per counted duration. If that would exceed `durationsMax`, the counts are
-    /// scaled down, but every non-empty bucket is still recorded at least once.
+    /// Records a histogram on `timer`. Each duration is recorded as the midpoint of its bucket. If there are more than `durationsMax`
+    /// durations, the counts are scaled down, but every non-empty bucket is still recorded at least once.
     private static func record(_ increase: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {
         let total = increase.reduce(0, &+)
         if total == 0 { return }

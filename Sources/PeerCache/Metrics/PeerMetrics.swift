@@ -44,7 +44,7 @@ enum EventName: Int, CaseIterable, Sendable {
     case joined, suspected, refuted, updated, leaving, left, dead, placementChanged, returned, addressUnreachable, addressConflict, isolated
     case foreignPeer, clockSkew, duplicateIdentity
 
-    /// Returns nil for a snapshot, which is a summary for slow subscribers and not a real event.
+    /// Returns nil for `.snapshot`, because it only summarizes the events that a slow subscriber has missed.
     init?(_ event: PeerEvent) {
         switch event {
         case .joined: self = .joined

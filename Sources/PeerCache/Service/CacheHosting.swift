@@ -1,8 +1,8 @@
 internal import PeerCacheEngine
 
-/// Hosts the primary-backup caches that other peers have registered but this peer has not. Hosting means storing and serving a share of a
-/// cache's keys, without a loader. This peer learns about such caches from announcements. A peer announces its caches on every new
-/// connection, and announces a newly registered cache before using it.
+/// Hosts the primary-backup caches that are registered only on other peers. To host a cache means to store and serve a share of its keys,
+/// without a loader. This peer learns about such caches from announcements. Every peer announces its caches on each new connection. It also
+/// announces a newly registered cache before using it.
 struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
@@ -10,7 +10,7 @@ struct CacheHosting: Plugin {
     let register: @Sendable (String, CacheOptions, CacheTypes) -> UntypedCache?
 
     /// Announces caches on a connection.
-    /// - Parameter isRelayed: Whether this peer is passing on an observer's caches. An observer itself connects to only a few peers.
+    /// - Parameter isRelayed: Whether this peer is forwarding an observer's announcement. Observers connect to only a few peers.
     private static func announce(_ caches: [UntypedCache], to connection: PeerConnection, isRelayed: Bool = false) {
         // Observers store no values, so they have nothing to host.
         guard connection.role == .peer else { return }
@@ -31,8 +31,8 @@ struct CacheHosting: Plugin {
             staleFor: Duration(milliseconds: cache.staleMilliseconds))
         guard (try? options.validate(cache: name)) != nil, options.quorumSizes == nil else { return nil }
         let known = caches[name]
-        // Register a known cache again only if a deploy is changing its types. We assume so if this peer only hosts the cache and the
-        // announcement has different types. A relayed announcement does not count, because its sender did not register the cache itself.
+        // If this peer only hosts the cache and the announced types are different, assume that a deploy is changing them, and register the
+        // cache again. Ignore a relayed announcement here, because its sender did not register the cache itself.
         if let known, !known.types.isHosted || known.types == types || cache.isRelayed { return nil }
         let hosted = register(name, options, types)
         return known == nil && hosted?.failure == nil ? hosted : nil
@@ -45,8 +45,8 @@ struct CacheHosting: Plugin {
         let announced = try? WireCaches.read(message.body)
         for cache in announced ?? [] {
             let hosted = host(cache)
-            // Adopt the announced `replaces` option only if this peer merely hosts the cache. If this process registered the cache, its own
-            // options must apply. If they did not, removing `replaces` in a deploy would never unlink the two caches.
+            // Adopt the announced `replaces` option only for a hosted cache. A cache that this process registered must keep its own
+            // options. Otherwise a deploy that removes `replaces` would never unlink the two caches.
             if let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty,
                 let known = cache.name.withUnsafeBytes({ caches[$0] }), known.types.isHosted, known.name != replaced
             {

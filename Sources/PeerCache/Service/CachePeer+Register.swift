@@ -7,7 +7,7 @@ extension CachePeer {
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         var index = CacheIndex(0), failure: PeerCacheError?
         if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
-            // Register in the store outside the registry's lock, because doing so may evict entries. Concurrent calls get the same index.
+            // Registering in the store may evict entries, so do it outside the registry's lock. Concurrent calls get the same index.
             do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { failure = error }
         }
         // A standalone test peer runs a strict cache as a primary-backup cache. With only one peer, both kinds give the same guarantees.

@@ -105,7 +105,7 @@ extension CachePeerConfiguration {
             transport.gossip.isObserver = role == .observer
             transport.gossip.expectsOwnAddressInDiscovery = discovery.isDNS && role == .peer
             transport.observersMax = limits.observersMax
-            // A call needs a connection to the key's owner, which can be any peer, so keep a full mesh up to the largest tested cluster.
+            // Connect to every peer, because any peer can own the key of a call. The limit is the largest cluster size that was tested.
             transport.gossip.fullMeshMax = 1_000
 
             let storeBytes = memory.bytes - memory.bytes / 8 - memory.bytes / 8  // One eighth is for the near cache, and one for buffers.
@@ -113,7 +113,7 @@ extension CachePeerConfiguration {
             transport.limits.valueBytesMax = valueBytesMax
             // This limit is per connection. 1 MiB is enough for fifty callers with 10 kB values, including replication.
             transport.limits.outboundBytesMax = max(memory.bytes / 16, 2 * valueBytesMax, 1 << 20)
-            // These limits on large values in transit do not grow with `memory`. Higher limits would only leave more values waiting.
+            // Limit the large values in transit. Raising these limits with `memory` would only leave more values waiting.
             transport.limits.largeBytesMax = 2 * valueBytesMax
             transport.limits.assemblyBytesMax = 3 * valueBytesMax
             transport.limits.requestsMax = limits.requestsPerPeerMax

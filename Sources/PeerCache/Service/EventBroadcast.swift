@@ -29,7 +29,7 @@ final class EventBroadcast: Sendable {
     var subscriberCount: Int { subscribers.count }
 
     /// Delivers an event to all subscribers. Calls must not be concurrent.
-    /// - Parameter members: Returns the members that are present after the event. It is called, with no lock held, if a buffer is full.
+    /// - Parameter members: Returns the members after the event. It is called only if a subscriber's buffer is full, with no lock held.
     func send(_ event: PeerEvent, members: () -> [PeerEvent.Member]) {
         if let name = EventName(event) { counts.add(name) }
         let slow = subscribers.filter { !$0.offer(event) }

@@ -41,8 +41,8 @@ enum MembershipLog {
         }
     }
 
-    /// Lists up to ten members that are suspected or recently died, omitting those that have restarted. Only deaths in the last two minutes
-    /// count, because the member list keeps dead members for a whole day.
+    /// Lists up to ten members that are suspected or died in the last two minutes. The time limit is needed because the member list keeps
+    /// dead members for a whole day. Members that have restarted are omitted.
     private static func describeUnresponsive(_ members: [Member], nowMilliseconds now: UInt64) -> String {
         let lost = members.withoutSuccessor.compactMap { member -> String? in
             switch member.status {

@@ -12,7 +12,7 @@ struct MemoryCeiling: Equatable {
     /// The origin of the limit, for messages. This is "the memory of this machine" or the file that sets the limit.
     var source: String
 
-    /// Returns the smallest of the machine's memory and the limits of the process's cgroups and their ancestors.
+    /// Returns the lowest limit that applies. The candidates are the machine's memory, the process's cgroups, and their ancestors.
     /// - Parameter root: The directory that contains `proc` and `sys`. Tests override it.
     static func current(machineBytes: UInt64 = ProcessInfo.processInfo.physicalMemory, root: String = "") -> MemoryCeiling {
         var ceiling = MemoryCeiling(bytes: machineBytes, source: "the memory of this machine")

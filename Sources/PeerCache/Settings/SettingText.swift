@@ -1,5 +1,5 @@
 #if Configuration
-/// Finds and removes what editors, shells and environment files add to the text of a setting.
+/// Finds and removes stray characters that editors, shells and environment files add to a setting.
 enum SettingText {
     static let byteOrderMark: Unicode.Scalar = "\u{FEFF}"
     private static let quotes: [(opening: Character, closing: Character)] = [("\"", "\""), ("'", "'"), ("“", "”"), ("‘", "’")]
@@ -12,7 +12,7 @@ enum SettingText {
 
     static func trimmingWhitespace(_ text: some StringProtocol) -> String { trimming(text) { $0.properties.isWhitespace } }
 
-    /// Describes the parts of the text that are probably there by accident, without revealing the rest of it.
+    /// Describes the stray characters in the text, without revealing the text itself.
     static func artifacts(in text: String) -> [String] {
         var found: [String] = []
         let scalars = text.unicodeScalars

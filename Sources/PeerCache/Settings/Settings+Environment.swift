@@ -2,7 +2,7 @@
 internal import Logging
 
 extension Settings {
-    /// The names of all settings. The list includes the settings of `peercache-node`, because applications often share its environment.
+    /// The names of all settings. Those of `peercache-node` are included, because an application often shares its environment with a node.
     package static let names = [
         "bind", "advertise", "peers", "dns", "cluster", "name", "zone", "role", "minimumPeers", "secret", "secretFile", "acceptedSecret",
         "acceptedSecretFile", "hashKey", "hashKeyFile", "tlsCertificate", "tlsKey", "tlsRoots", "tlsNames", "memory", "valueMax", "admin",
@@ -15,7 +15,7 @@ extension Settings {
         "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "OPTIMIZE",
         "PAGES", "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
     ]
-    /// Variables that give this package's scripts the path of a program. If the value is not a path, the user probably meant a setting.
+    /// Variables that tell this package's scripts where a program is. If the value is not a path, the user probably mistyped a setting.
     private static let programVariables = ["PEERCACHE_NODE", "PEERCACHE_REDIS_SERVER"]
 
     /// Logs a warning for each variable that looks like a PeerCache setting but is unknown. This is not an error, because other programs
@@ -32,7 +32,7 @@ extension Settings {
     }
 
     /// Throws if an environment file has Windows line endings (CRLF). swift-configuration does not split such a file into lines, so the
-    /// first variable's value contains all later variables. An error message about that value would print their secrets.
+    /// first variable's value contains all later variables. An error message that quoted this value could reveal secrets.
     func checkLineEndings() throws(PeerCacheError) {
         for name in Self.names {
             guard let text = rawText(name, isSecret: true), text.contains("\r\n") || text.contains("\r"),

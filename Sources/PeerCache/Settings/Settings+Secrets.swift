@@ -4,7 +4,7 @@ internal import PeerCacheTransport
 extension Settings {
     /// How to treat a UTF-8 byte-order mark at the start of a secret.
     package enum ByteOrderMark: Sendable {
-        /// Keeps the mark and logs a warning. Other peers may have read the same file, and the secret must match theirs.
+        /// Keeps the mark and logs a warning. Other peers may have read the same file, so removing the mark could make the secrets differ.
         case significant
         case removed
         /// Keeps the mark without a warning. Use this if the code that checks the secret accepts it both with and without the mark.

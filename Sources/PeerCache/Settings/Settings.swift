@@ -46,15 +46,15 @@ package struct Settings: Sendable {
         (text(name) ?? "").split { $0 == "," || $0.isNewline }.map(SettingText.cleaned).filter { !$0.isEmpty }
     }
 
-    /// Reads a name that must be identical on all peers. Stray characters cause a warning but are kept, because the running peers may all
-    /// have the same stray characters, and removing them here would split the cluster.
+    /// Reads a name that must be identical on all peers. Stray characters cause a warning, but are kept. The running peers may all have the
+    /// same stray characters, so removing them here could split the cluster.
     func identifier(_ name: String) -> String? {
         guard let text = rawText(name) else { return nil }
         warnOfArtifacts(in: [text], at: displayName(name))
         return text
     }
 
-    /// The comma-separated form of ``identifier(_:)``.
+    /// Reads a comma-separated list of names, and treats each one like ``identifier(_:)``.
     package func identifiers(_ name: String) -> [String] {
         let text = SettingText.trimmingWhitespace(rawText(name) ?? "")
         let items = text.split(separator: ",").map(SettingText.trimmingWhitespace)
