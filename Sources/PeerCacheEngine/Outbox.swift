@@ -1,4 +1,4 @@
-/// Queues changes for the tier or another region: changed keys (without values) and cleared caches. It does no I/O.
+/// A queue of the changed keys and cleared caches that must be sent to the tier or to another region. It holds no values and does no I/O.
 package struct Outbox: Sendable {
     package typealias Waiter = @Sendable () -> Void
 
@@ -6,7 +6,6 @@ package struct Outbox: Sendable {
     package struct Change: Sendable {
         package let key: OwnedKey
         package let hash: UInt64
-        /// The stamp of the latest change to the key.
         package var stamp: Stamp
 
         package var hashedKey: HashedKey { HashedKey(bytes: key.bytes, hash: hash) }
@@ -37,7 +36,7 @@ package struct Outbox: Sendable {
     private struct Pending<Value: Sendable>: Sendable {
         var value: Value
         var isInFlight = false
-        /// The number of writes that are stamped but not stored yet. The key is not sent until this is 0, so the tier gets no old value.
+        /// The number of writes that are stamped but not stored yet. The key waits for them, so that the tier gets the new value.
         var writes = 0
         var waiters: [Waiter] = []
     }
@@ -55,7 +54,8 @@ package struct Outbox: Sendable {
     private static let overhead = 192
     static let batchMax = 128
 
-    /// - Parameter bytesMax: The memory limit for queued keys. Above it, the keys are replaced by requests to clear their caches.
+    /// - Parameter bytesMax: The memory limit for queued keys. If it is exceeded, the outbox drops the keys and queues a clear of their
+    ///   caches instead.
     package init(bytesMax: Int) { self.bytesMax = bytesMax }
 
     package var count: Int { changes.count + clears.count }
@@ -98,8 +98,8 @@ package struct Outbox: Sendable {
         if pending.writes == 1, !pending.isInFlight { queue.append(key) }
     }
 
-    /// Queues a clear of all of a cache's entries up to a stamp.
-    /// - Parameter keepsChanges: Whether the queued keys must still be sent, instead of being subsumed by the clear.
+    /// Queues a clear, which invalidates all of a cache's entries up to `stamp`.
+    /// - Parameter keepsChanges: Whether to keep the cache's queued keys. By default, the keys that the clear covers are dropped.
     package mutating func clear(_ cache: CacheIndex, upTo stamp: Stamp, keepsChanges: Bool = false) {
         if let pending = clears[cache] {
             clears[cache]?.value.stamp = max(pending.value.stamp, stamp)
@@ -132,7 +132,7 @@ package struct Outbox: Sendable {
 
     // MARK: Sending
 
-    /// Returns the next batch to send. Clears go first, in their own batch, so that later writes are stored on top of the cleared state.
+    /// Returns the next batch to send. Clears are sent first, in a separate batch, so that they cannot erase later writes.
     package mutating func nextBatch() -> Batch {
         var batch = Batch()
         for (cache, pending) in clears where !pending.isInFlight {

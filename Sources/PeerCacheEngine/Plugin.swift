@@ -27,7 +27,7 @@ package enum PluginEvent {
     case willChangePlacement(Routing)
     /// A new routing has been published. The `moved` slots have different owners than in `before`.
     case didChangePlacement(Routing, before: Placement, moved: [Slot])
-    /// A connection has opened. Messages that a plug-in posts now arrive before any request. This event is sent twice for each connection.
+    /// A connection has opened. This is sent twice per connection. Messages that are posted the first time precede all requests.
     case connectionOpened(PeerConnection)
     /// The peer continues under a new id, with an empty store.
     case newIdentity(PeerID)
@@ -49,7 +49,7 @@ package final class Plugins: Sendable {
 
 /// Observes the changes to a cache in order to propagate them to the tier or to other regions.
 package protocol WriteObserver: Sendable {
-    /// Whether ``willStore(_:hash:_:)`` and ``stored(_:)`` are to be called for a write at the key's owner.
+    /// Returns whether the key's owner should call ``willStore(_:hash:_:)`` and ``stored(_:)`` for this write.
     func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool
     /// A write has been stamped but is not visible yet. This runs under the store's lock.
     func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
@@ -57,8 +57,8 @@ package protocol WriteObserver: Sendable {
     func stored(_ key: OwnedKey)
     /// This peer has received a write as a replica.
     func replicated(_ hash: UInt64)
-    /// Called after all members have removed the values that have one of `tags`, or all values if `tags` is `nil`.
-    /// - Parameter isRelayed: Whether an observer peer made the removal. If so, this method is called on every member.
+    /// Called after all members have applied a removal by tags. If `tags` is `nil`, the whole cache was cleared.
+    /// - Parameter isRelayed: Whether the removal came from a peer in observer mode. If so, this method is called on every member.
     func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool)
 }
 
@@ -69,13 +69,13 @@ extension WriteObserver {
 
 /// An external store behind one cache. The owner of a key reads it before running the loader.
 package protocol BackingStore: AnyObject, WriteObserver {
-    /// Looks up a key that no peer has, and fills the cache with its value under the lease.
+    /// Looks up a key that no peer has. If the store has a value, puts that value in the cache with the lease's stamp.
     func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough
     /// Queues a loaded value to be written to the store.
     func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
     /// Calls `next` when all writes of the key have reached the store. If the store is unreachable, `next` is called without waiting.
     func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable () -> Void)
-    /// Invalidates the cache's entries up to a stamp. Calls `next` when that is stored, or right away if the store is unreachable.
+    /// Invalidates the cache's entries up to `stamp`, then calls `next`. If the store is unreachable, `next` is called without waiting.
     func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void)
 }
 
@@ -93,7 +93,7 @@ package enum ReadThrough: Sendable {
 /// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.
 package protocol Votes: AnyObject, Sendable {
     var quorumSizes: QuorumSizes { get }
-    /// Whether this peer votes on a slot under a placement.
+    /// Returns whether this peer is one of the slot's voters in the given placement.
     func contains(_ slot: Slot, placement: UInt64) -> Bool
     func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder
     /// Serves a request that is addressed to a key's owner. For strict caches, this replaces ``KeyOwner``.

@@ -6,7 +6,7 @@ internal import PeerCacheStore
 
 /// The caching policy of a response, which says which clients may receive it and for how long.
 struct CachePolicy: Sendable, Hashable {
-    /// The requests that may receive a response that was generated for another client.
+    /// Determines which requests may be served a response that was generated for another client.
     enum Audience: UInt8, Sendable {
         /// Requests without cookies or credentials. This applies if the response specifies no lifetime.
         case anonymous
@@ -43,7 +43,7 @@ extension CachePolicy {
         if let seconds {
             freshMilliseconds = UInt64(seconds) * 1000
         } else {
-            // Do not cache a response whose only lifetime is `Expires`, because that header is mostly used to mark a response as expired.
+            // Skip a response that has `Expires` but no `max-age`. That header is mostly used to mark a response as already expired.
             guard !needsExplicitLifetime, !fields.contains(.expires), let ttl = options.ttl else { return nil }
             freshMilliseconds = ttl.wholeMilliseconds
         }

@@ -9,15 +9,15 @@ enum CachedResponse: Sendable {
     case page(Page)
     /// The URL has several variants, each stored under its own key.
     case varies(Variants)
-    /// The last response was private, failed or was slow, so requests go straight to the handler instead of waiting for each other.
+    /// The last response was private, was an error, or was slow. Requests go straight to the handler instead of waiting for each other.
     case uncacheable
     /// Like ``uncacheable``, but stored because the last body turned out to be too large.
     case tooLarge
 }
 
-/// The request headers (from `Vary`) that distinguish a URL's cached responses. The request's scheme always distinguishes them too.
+/// Lists the request headers that a URL's responses vary by, as given in `Vary`. Responses also always vary by the request's scheme.
 struct Variants: Sendable {
-    /// A random ID that is part of each variant's key, so that removing this record makes all variants unreachable.
+    /// A random ID that is part of each variant's key. Removing the `Variants` entry loses the ID, which makes all variants unreachable.
     var id = UInt64.random(in: .min ... .max)
     var headerNames: [HTTPField.Name]
 

@@ -15,7 +15,7 @@ struct CacheDirectives: Sendable, Hashable {
     var staleWhileRevalidate: Int?
     var staleIfError: Int?
 
-    /// Parses the header, ignoring unknown directives and quoted field lists. For example, `private="a, b"` counts as `private`.
+    /// Parses `Cache-Control`. Unknown directives are ignored. So are quoted field lists: `private="a, b"` is treated as `private`.
     init(_ fields: HTTPFields) {
         for field in fields where field.name == .cacheControl {
             var isQuoted = false, isEscaped = false
@@ -48,7 +48,7 @@ struct CacheDirectives: Sendable, Hashable {
         }
     }
 
-    /// Parses `text` as seconds, up to a year. Invalid text counts as zero. If the directive is repeated, the shortest duration wins.
+    /// Parses `text` as seconds, capped at a year. Invalid text counts as zero. If the directive is repeated, the shortest duration wins.
     private static func shorter(_ seconds: Int?, _ text: Substring.UTF8View?) -> Int {
         let digits = Substring(text ?? "".utf8[...]).trimmed.filter { $0 != "\"" }
         let isNumber = !digits.isEmpty && digits.utf8.allSatisfy { 48...57 ~= $0 }
@@ -65,7 +65,7 @@ extension Substring {
 }
 
 extension HTTPField.Name {
-    /// The `Cache-Tag` header, with up to 192 tags for ``ResponseCache/removeAll(tagged:)``, separated by commas or spaces.
+    /// The `Cache-Tag` header, which lists tags for ``ResponseCache/removeAll(tagged:)``. Separate up to 192 tags with commas or spaces.
     public static let cacheTag = Self("Cache-Tag")!  // The literal is a valid field name.
 }
 

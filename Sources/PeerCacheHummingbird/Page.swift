@@ -11,12 +11,12 @@ final class Page: Sendable {
     let policy: CachePolicy
     /// The cluster time at which the response was generated, in milliseconds since 1970.
     let generatedAt: UInt64
-    /// The ``RequestDirectives/scheme`` of the request that the page was made for, or nil if an earlier version of PeerCache stored it.
+    /// The ``RequestDirectives/scheme`` of the request that generated the page. It is nil if an older PeerCache version stored the page.
     let scheme: String?
     /// The entity tag, without the `W/` prefix of a weak tag.
     let entityTag: Substring
     let lastModified: HTTPDate?
-    /// The response with its `Age` and `Cache-Status` headers, which is rebuilt when the age in seconds changes.
+    /// A copy of the response with `Age` and `Cache-Status` headers added. The headers are updated when the age in seconds changes.
     private let responseWithAge: Lock<(seconds: UInt64, response: Response)>
 
     var status: HTTPResponse.Status { response.status }
@@ -69,7 +69,7 @@ final class Page: Sendable {
         return directives.isHead ? result.createHeadResponse() : result
     }
 
-    /// Whether the page may be sent for the request's scheme. A page with an unknown scheme matches any request, unless it is a redirect.
+    /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, this is true unless the page is a redirect.
     func matchesScheme(of directives: RequestDirectives) -> Bool { scheme.map { $0 == directives.scheme } ?? (status.kind != .redirection) }
 
     private func age(_ now: UInt64) -> UInt64 { now > generatedAt ? now - generatedAt : 0 }

@@ -21,9 +21,9 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// Creates a driver and registers its cache with the peer.
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` is ignored. By default, a value
-    ///     has three replicas and two must acknowledge a write, so it survives a crash. In a strict cache, ``create(key:value:expires:)``
-    ///     always throws, and ``set(key:value:expires:)`` throws if `expires` is nil.
+    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` is ignored. By default, values
+    ///     survive a crash, because each has three replicas and two must acknowledge a write. If the cache is strict,
+    ///     ``create(key:value:expires:)`` always throws, and ``set(key:value:expires:)`` throws if `expires` is nil.
     public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2)) {
         var options = options
         options.keysAreSecret = true
@@ -45,9 +45,9 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     /// Stores a value, replacing any existing one.
     ///
-    /// A request that began before a logout must not restore the session. So after you remove a value that has an expiry, this method
-    /// ignores writes to that key if `expires` is nil. It ignores them until the value would have expired, for at most ten minutes.
-    /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value gets the `ttl` option.
+    /// A request that began before a logout must not restore the session. After you remove a value that has an expiry, calls for that key
+    /// with `expires: nil` are therefore ignored. They are ignored until the value would have expired, but for at most ten minutes.
+    /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value uses the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value)
         if expiresImmediately(expires) { return try await remove(key: key) }
@@ -64,7 +64,7 @@ public struct PeerCachePersistDriver: PersistDriver {
         for storageKey in [storageKeys.alternative, storageKeys.primary] {
             if try await cache.change(storageKey, { entry in (entry == nil ? .keep : .replace(bytes), entry != nil) }) { return }
         }
-        // Skip the write if a marker says that the key was just removed. If this read fails, throw, because a write could undo a logout.
+        // Skip the write if the key was just removed. If the marker cannot be read, throw, because writing could undo a logout.
         guard try await cache.get(storageKeys.removalMarker) == nil else { return }
         try await cache.change(storageKeys.primary) { entry in (entry == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
@@ -75,7 +75,7 @@ public struct PeerCachePersistDriver: PersistDriver {
         try await getWithTTL(key: key, as: type)?.object
     }
 
-    /// Returns a value like ``get(key:as:)``, together with its remaining time to live, which is nil if it does not expire.
+    /// Like ``get(key:as:)``, but also returns the remaining time to live. The time to live is nil if the value does not expire.
     public func getWithTTL<Object: Codable & Sendable>(
         key: String, as type: Object.Type
     ) async throws -> (object: Object, ttl: Duration?)? {
@@ -110,8 +110,8 @@ public struct PeerCachePersistDriver: PersistDriver {
         return nil
     }
 
-    /// Returns whether `storageKey` has a value. A write calls this to check the storage key (hashed or plain) that it will not write. That
-    /// key almost never has a value, so if no replica responds, this returns false and the write proceeds.
+    /// Returns whether `storageKey` has a value. A write to the hashed key uses this to check the plain key, and vice versa. The checked
+    /// key almost never has a value. If no replica responds, this therefore returns false and lets the write proceed.
     private func hasValue(_ storageKey: [UInt8]) async throws -> Bool {
         do { return try await cache.get(storageKey) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
@@ -127,15 +127,15 @@ public struct PeerCachePersistDriver: PersistDriver {
     }
 }
 
-/// The two cache keys under which a value may be stored: the hash of its key, or the plain key, which earlier PeerCache versions use.
+/// The two cache keys under which a value may be stored. This version of PeerCache hashes keys, and earlier versions use plain keys.
 ///
-/// New values use the plain key while any member runs an earlier version, and the hashed key afterwards. A value under the plain key stays
-/// valid, and moves to the hashed key with the next write that has an expiry. Values never move back to the plain key. Instances notice the
-/// end of the upgrade at different times, so with moves in both directions they could remove each other's writes.
+/// New values use the plain key as long as any member runs an earlier version. After the upgrade, they use the hashed key. A value under
+/// the plain key stays valid, and the next write with an expiry moves it to the hashed key. Values never move back. Instances notice the
+/// end of the upgrade at different times, so two instances that moved a value in opposite directions could remove each other's writes.
 private struct StorageKeys {
     let hashed: [UInt8]
     let plain: [UInt8]
-    /// The key of the marker that records the removal of a value with an expiry.
+    /// The key of the removal marker. The marker is written when a value that has an expiry is removed.
     let removalMarker: [UInt8]
     /// Whether new values are stored under the plain key.
     let isPlain: Bool

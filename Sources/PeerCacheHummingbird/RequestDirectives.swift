@@ -75,7 +75,7 @@ extension Substring {
 }
 
 extension Request {
-    /// The request without its conditional headers. Otherwise the handler could return a 304, which cannot be shared with other clients.
+    /// The request without its conditional headers. With those headers, the handler could return a 304, which other clients cannot use.
     var unconditional: Request {
         var head = head
         head.headerFields[.ifNoneMatch] = nil

@@ -6,14 +6,15 @@ internal import PeerCache
 internal import PeerCacheCore
 
 extension ResponseCache {
-    /// The time to live of a marker. A marker is an entry that says that a URL has variants or is uncacheable. When a marker expires,
-    /// concurrent requests wait for one handler call, which stores a new marker. A cacheable response removes an uncacheable marker early.
+    /// The time to live of a marker, which is an entry that marks a URL as uncacheable or as having variants. When a marker expires,
+    /// concurrent requests wait for one handler call to store a new marker. An uncacheable marker is removed early if the URL returns a
+    /// cacheable response.
     private static let markerTTL = Duration.seconds(86_400)
-    /// The time to live of a `tooLarge` marker. While it exists, the URL's bodies of unknown length are streamed instead of cached.
+    /// The time to live of a `tooLarge` marker. While a URL has this marker, a body of unknown length is streamed instead of cached.
     private static let streamingMarkerTTL = Duration.seconds(3_600)
     /// How long a stale page is served after an error before the handler is retried.
     private static let pauseAfterError = Duration.seconds(2)
-    /// The maximum number of cache lookups per request. It is enough to look up the URL and its variant, and to retry both after a removal.
+    /// The maximum number of cache lookups per request. A request looks up the URL and its variant, and may repeat both after a removal.
     private static let lookupsMax = 6
 
     /// Serves a request from the cache, or from the handler on a miss.
@@ -50,8 +51,8 @@ extension ResponseCache {
             if let result = load?.respond { return try result.get().forwarded(directives, pages.lastMiss(key)) }
             switch cached {
             case .page(let page) where !page.matchesScheme(of: directives):
-                // The cached page was made for another scheme, so store one variant of the URL per scheme from now on. Unlike separate
-                // keys, variants are all removed when the URL is removed.
+                // The cached page was generated for another scheme. From now on, store one variant per scheme. Variants are used instead of
+                // separate keys, because removing the URL also removes all of its variants.
                 let byScheme = Variants(headerNames: [])
                 guard variants == nil, let variant = byScheme.key(urlKey, request, directives),
                     (try? await pages.set(urlKey, .varies(byScheme), ttl: Self.markerTTL)) != nil
@@ -99,10 +100,10 @@ extension ResponseCache {
         let cache: ResponseCache
         let directives: RequestDirectives
         let urlKey: String
-        /// The URL's variants if this load is for one of them, or nil if the load's key is the URL itself.
+        /// The URL's list of variants if this load is for a variant, or nil if it is for the URL itself.
         let variants: Variants?
-        /// A page that is too stale to serve unless the handler fails. It was removed from the cache before the handler ran, so that other
-        /// requests wait for the new page.
+        /// An expired page that may be served only if the handler fails. The page was removed from the cache before the handler ran, so
+        /// that other requests wait for the new page.
         var removedPage: Page?
         /// The handler's response to this particular request.
         var respond: Result<Response, any Error>?
@@ -115,7 +116,7 @@ extension ResponseCache {
             if let stalePage, !stalePage.isUsable(cache.now) {
                 try await cache.pages.remove(key(request))
                 removedPage = stalePage
-                // Give up the load without reporting a failure. `respond` then retries, now that the stale page is gone.
+                // Abandon the load without reporting a failure. `respond` retries, and no longer finds the stale page.
                 throw CancellationError()
             }
             let startedAt = cache.now
@@ -145,7 +146,7 @@ extension ResponseCache {
             let now = cache.now
             guard let page = old?.staleIfError(now) else { return nil }
             var response = page.makeResponse(to: request, directives, now: now)
-            // Remove the `Cache-Status` entry for a hit, because the handler was called.
+            // This was not a cache hit, because the handler was called. Undo the `Cache-Status` entry that `makeResponse` added.
             response.headers[values: .cacheStatus] = page.response.headers[values: .cacheStatus]
             respond = .success(response)
             return Loaded(.page(page), ttl: ResponseCache.pauseAfterError, tags: page.response.headers.cacheTags)
@@ -162,7 +163,7 @@ extension ResponseCache {
             let shortened = jitter.shorten(remaining, hash: publicHash(urlKey), clock: startedAt)
             policy.freshMilliseconds = age + max(1, shortened.wholeMilliseconds)
             if let extended = extendedVariants(response) {
-                // Store the new list of `Vary` headers instead of the response, because the current key does not include those headers.
+                // The response varies on headers that are not part of the current key. Store the new header list instead of the response.
                 guard variants != nil else { return Loaded(.varies(extended), ttl: ResponseCache.markerTTL) }
                 try? await cache.pages.set(urlKey, .varies(extended), ttl: ResponseCache.markerTTL)
                 return uncacheableMarker(isStored: false)
@@ -194,7 +195,7 @@ extension ResponseCache {
             return Loaded(.page(page), ttl: .milliseconds(policy.freshMilliseconds - age), tags: response.headers.cacheTags)
         }
 
-        /// Returns new variants if the response varies on headers that the key does not include yet, and nil otherwise.
+        /// Returns an extended `Variants` if the response's `Vary` lists headers that are not yet part of the key. Otherwise, returns nil.
         private func extendedVariants(_ response: Response) -> Variants? {
             let known = variants?.headerNames ?? []
             var names = known

@@ -20,14 +20,18 @@ public struct ResponseCache: Sendable {
     private let peer: CachePeer
 
     /// Creates a response cache and registers it with the peer.
+    ///
+    /// Five options behave differently than in other caches:
+    /// - `ttl` applies to responses that specify no lifetime. Such responses are served only to requests without `Cookie` or
+    ///   `Authorization`. If `ttl` is nil, such responses are not cached.
+    /// - `staleFor` is both the default and the maximum for `stale-while-revalidate` and `stale-if-error`.
+    /// - `softTimeout` defaults to zero, so no client waits if a stale page is available.
+    /// - `memoryMax` defaults to half of the peer's store, so that clients cannot evict other caches' entries by requesting many URLs.
+    /// - `ttlJitter` also shortens the lifetimes that responses specify.
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8. Caches with different options need different names.
     ///   - bodyBytesMax: The largest body to cache, capped at the peer's value size limit. Larger bodies are streamed. Defaults to 1 MiB.
-    ///   - options: The cache's options, five of which behave differently here. `ttl` applies to responses without a lifetime of their own.
-    ///     Such responses are served only to requests without `Cookie` or `Authorization`. If `ttl` is nil, they are not cached. `staleFor`
-    ///     is the default and the maximum for `stale-while-revalidate` and `stale-if-error`. `softTimeout` defaults to zero, so no client
-    ///     waits if a stale page is available. `memoryMax` defaults to half of the peer's store, so that clients cannot evict other caches
-    ///     by requesting many URLs. `ttlJitter` also shortens the lifetimes that responses specify.
+    ///   - options: The cache's options.
     public init(_ peer: CachePeer, name: String = "pages", bodyBytesMax: Int = 1 << 20, options: CacheOptions = .init()) {
         self.peer = peer
         self.options = options
@@ -58,8 +62,8 @@ public struct ResponseCache: Sendable {
     /// Invalidates the pages that have any of the tags, like ``invalidate(tagged:)``. The whole call takes at most one request timeout.
     public func invalidate(taggedAnyOf tags: some Sequence<String>) async { await pages.invalidate(taggedAnyOf: tags) }
 
-    /// Removes the pages that have this tag in their `Cache-Tag` header, on all instances. Once this returns, no such page that was
-    /// generated before the call is served.
+    /// Removes the pages that have this tag in their `Cache-Tag` header, on all instances. After this returns, a page with this tag is
+    /// served only if it was generated after the call began.
     /// - Throws: The errors of ``PeerCache/Cache/removeAll(tagged:)``.
     public func removeAll(tagged tag: String) async throws { try await pages.removeAll(tagged: tag) }
 
@@ -72,8 +76,8 @@ public struct ResponseCache: Sendable {
 
     var now: UInt64 { peer.clusterMilliseconds }
 
-    /// Returns the cache key for a URL, or nil if the URL cannot be cached. Host and path are separated by a newline, which neither can
-    /// contain. The key therefore cannot collide with another URL's key, or with the keys of older peers, which use no separator.
+    /// Returns the cache key for a URL, or nil if the URL cannot be cached. A newline separates the host from the path. Neither can contain
+    /// a newline, so two URLs never have the same key. The key also differs from all keys of older peers, which use no separator.
     static func key(_ host: String, _ path: String) -> String? {
         // Lowercase only ASCII, because `lowercased()` turns the Kelvin sign into "k", which would name a different host.
         let isUpper = { (byte: UInt8) in UInt8(ascii: "A")...UInt8(ascii: "Z") ~= byte }
@@ -82,8 +86,8 @@ public struct ResponseCache: Sendable {
         return path.utf8.first == UInt8(ascii: "/") && key.utf8.count <= keyBytesMax ? key : nil
     }
 
-    /// The URLs whose handlers this task is running, by cache name. If the middleware is nested, the inner middleware bypasses the cache
-    /// for these URLs. Otherwise it would wait for the outer middleware's load, which would deadlock.
+    /// The URLs whose handlers are running in this task, by cache name. If the middleware is installed twice, the inner middleware bypasses
+    /// the cache for these URLs. Otherwise, it would deadlock waiting for the outer middleware's load.
     @TaskLocal private static var urlsInProgress: [String: [String]] = [:]
 
     func isInProgress(_ urlKey: String) -> Bool { Self.urlsInProgress[pages.name]?.contains(urlKey) ?? false }
@@ -107,7 +111,7 @@ extension ResponseCache {
         }
     }
 
-    /// Returns the key for a URI or an absolute path, or nil if it is relative or on another host.
+    /// Returns the key for an absolute URI or path. Returns nil if `location` is a relative path or refers to another host.
     private static func key(of location: String, on host: String) -> String? {
         let location = location.prefix { $0 != "#" }, isPath = location.hasPrefix("/") && !location.hasPrefix("//")
         guard !isPath, let slashes = location.firstRange(of: "//") else { return key(host, String(location)) }

@@ -4,8 +4,8 @@ public import Hummingbird
 
 /// Middleware that serves and stores responses in a ``ResponseCache``, as far as `Cache-Control` and related headers allow.
 ///
-/// Add it after middleware that must see every request, such as logging and CORS, and before middleware whose work the cache should save,
-/// such as compression. It serves `GET` and `HEAD` requests, and removes a URL's page when another method changes it.
+/// Add it after middleware that must see every request, such as logging and CORS. Add it before middleware that a cache hit should skip,
+/// such as compression. It serves `GET` and `HEAD` requests. A successful request such as `POST` removes the URL's cached page.
 public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware {
     private let cache: ResponseCache
 

@@ -7,7 +7,6 @@ struct BroadcastQueue: Sendable {
         var update: MemberUpdate
         var sendCount = 0
     }
-    /// The sort key that determines the send order.
     private struct Rank: Comparable, Sendable {
         var sendCount: Int
         var priority: Int
@@ -22,7 +21,8 @@ struct BroadcastQueue: Sendable {
 
     var isEmpty: Bool { items.isEmpty }
 
-    /// Replaces the member's queued update. If the old update included the record, the new one does too, because peers may still need it.
+    /// Replaces the member's queued update. If the old update carried the member's record, `record` is attached to the new update, because
+    /// some peers may not have received the record yet.
     mutating func add(_ update: MemberUpdate, record: MemberRecord) {
         var item = Item(update: update)
         if let old = items[update.id] {
@@ -39,8 +39,8 @@ struct BroadcastQueue: Sendable {
         items[id] = nil
     }
 
-    /// Returns up to `countMax` updates that fit into `bytes`, and always at least one unless the queue is empty. Adds `receivers` to each
-    /// returned update's send count, and dequeues an update once its count reaches `sendsMax`. O(returned updates · queue length).
+    /// Returns up to `countMax` updates that fit into `bytes`. The first update is returned even if it does not fit. Each returned update's
+    /// send count grows by `receivers`, and the update is dequeued when the count reaches `sendsMax`. O(returned updates · queue length).
     mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberUpdate] {
         guard !items.isEmpty else { return [] }
         var chosen: [Rank] = [], updates: [MemberUpdate] = [], remainingBytes = bytes, skipped = 0

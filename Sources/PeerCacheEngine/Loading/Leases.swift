@@ -1,8 +1,7 @@
-/// The right to load a key. The key's owner grants it to one of the waiting callers, who loads the key for all of them and reports the
-/// result with ``UntypedCache/end(_:of:_:)``.
+/// The right to load a key. The key's owner grants the lease to one waiting caller. That caller loads the key on behalf of all waiting
+/// callers, then reports the result with ``UntypedCache/end(_:of:_:)``.
 package struct LoadLease: Sendable {
     package enum Grantor: Sendable {
-        /// This peer owns the key.
         case local
         case remote(PeerID)
         /// No lease was granted, for example because the key's owner is unresponsive. The result is neither shared nor stored.
@@ -21,7 +20,7 @@ package struct LoadLease: Sendable {
     /// The number by which the owner identifies the lease.
     package var number: UInt64 = 0
     package var old: FoundValue?
-    /// The reason for the miss as reported by a remote owner, or `nil` if it can be determined locally.
+    /// The miss reason that a remote owner reported. It is `nil` if this peer can determine the reason itself.
     package var miss: WireMiss?
 
     package init(grantor: Grantor, number: UInt64 = 0, old: FoundValue? = nil, miss: WireMiss? = nil) {
@@ -29,7 +28,7 @@ package struct LoadLease: Sendable {
     }
 }
 
-/// Loads that run in the caller's process, either under a lease from the key's owner or because the owner is unresponsive.
+/// Loads that run in the caller's process. This happens when the key's owner grants the caller a lease, or when the owner is unresponsive.
 extension UntypedCache {
     /// Loads a key whose owner is unresponsive. The result is shared locally but not stored, because the owner may have a newer value.
     /// - Parameter callerCanLoad: Whether the caller loads the key itself, in which case it gets a lease.
@@ -51,7 +50,7 @@ extension UntypedCache {
         }
         let loaderResult = Lock<ErasedLoader.Result?>(nil)
         do {
-            // Include the lease number in the key, so that no other caller shares this load.
+            // Put the lease number in the `LoadKey`, so that no other caller shares this load.
             let loadKey = LoadKey(cache: index.value, bytes: key.bytes, placement: lease.number)
             let found = try await load(key, by: loader, loadKey, replacing: lease.old) { result in loaderResult.withLock { $0 = result } }
             _ = await end(lease, of: key, loaderResult.withLock { $0 }.map { .loaded($0) } ?? .abandoned)
@@ -137,7 +136,8 @@ extension UntypedCache {
                 if !post(end) { _ = post(.abandoned) }
                 return nil
             }
-            // If the outcome may have been lost, also abandon the lease, so that other readers stop waiting. The owner ignores duplicates.
+            // If the owner may not have received the outcome, also abandon the lease, so that other readers stop waiting. This is safe
+            // because the owner ignores a second outcome for the same lease.
             switch await cluster.call(owner, message(end, of: lease, key), timeout: cluster.defaultTimeout) {
             case .value(let stale, _, _) where end.isFailure: return stale
             case .rejected(.valueTooLarge): _ = post(.tooLarge)
@@ -161,7 +161,6 @@ extension UntypedCache {
 
 // MARK: On the wire
 
-/// Reporting the end of a lease to another peer.
 extension UntypedCache {
     fileprivate func message(_ end: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) -> Message {
         var content = Content.tombstone()

@@ -1,13 +1,13 @@
-/// A task-local marker that tells a cache read that it is being made from inside a loader, whose result may be stored.
+/// A task-local marker that is set while a loader runs. A cache read uses it to detect that its caller is a loader.
 ///
-/// Such reads bypass the near cache. A near-cache entry is stale for only a few milliseconds after an invalidation, but a value computed
-/// from it would stay stale for its whole TTL. These reads also must not deadlock with a batch load. See ``NestedBatchRead``.
+/// A loader's reads bypass the near cache. A near-cache entry is stale for only a few milliseconds, but a value that a loader computes from
+/// that entry would be stored for its whole TTL. ``NestedBatchRead`` also uses the marker to prevent deadlocks.
 package final class LoadContext: Sendable {
     /// How deeply this loader is nested in other loaders of this process. The outermost loader has depth 1.
     package let depth: Int
     /// The batcher that called the loader. It is set only for a batch loader, or for a `getOrLoad` closure inside a batch loader.
     package let batcher: ObjectIdentifier?
-    /// The results of the private loads that a batch loader's reads have caused, or `nil` for other loaders. See ``PrivateLoads``.
+    /// The results of the private loads that were run for this batch loader. It is `nil` for other loaders. See ``PrivateLoads``.
     package let privateLoads: PrivateLoads?
     private let hasEnded = Atomic(false)
 
@@ -21,7 +21,7 @@ package final class LoadContext: Sendable {
         self.privateLoads = privateLoads
     }
 
-    /// The context of the loader that the current task belongs to. It is `nil` in a task that has outlived the loader that started it.
+    /// The context of the loader that started the current task or runs in it. It is `nil` after that loader has returned.
     @inline(__always)
     package static var current: LoadContext? {
         guard runningCount.load(ordering: .relaxed) > 0, let context = inherited else { return nil }

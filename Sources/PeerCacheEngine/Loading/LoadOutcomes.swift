@@ -8,16 +8,16 @@ package enum CachedFallback: Sendable {
     case absence
 }
 
-/// The error for a load that returned a lower source version than the stored value has.
+/// The error that a load fails with if the loaded value has a lower source version than the stored value.
 struct OutdatedSource: Error, CustomStringConvertible {
     var description: String { "The loader returned a lower source version than the cached one." }
 }
 
-/// The special cases of a load: results that cannot be stored, stale values that replace a failed load, and refreshes.
+/// Handles load results that cannot be stored, serves stale values when a load fails, and refreshes values.
 extension UntypedCache {
     package var loadsRunning: Int { loads.count + fallbackLoads.count }
 
-    /// Removes the stored value because the data source has a newer one that cannot be stored. Otherwise, reads would return the old value.
+    /// Removes the stored value. Call this if a newer value was loaded but cannot be stored, so that reads stop returning the old value.
     package func replace(_ key: HashedKey, by removal: Content, _ fill: (Content) async -> Bool) async {
         if key.withView(storedInfo)?.isTombstone == false { _ = await fill(removal) }
     }
@@ -85,8 +85,8 @@ extension UntypedCache {
             && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
     }
 
-    /// Returns whether the value may come from a database that lags behind another region's write. Such a value must expire instead of
-    /// being refreshed, because a refresh would read the same database. See ``KeyOwner/limitedBySourceLag(_:of:_:)``.
+    /// Returns whether the value may be outdated because the database had not yet received a write from another region. Such a value is
+    /// left to expire, because a refresh would read the same lagging database. See ``KeyOwner/limitedBySourceLag(_:of:_:)``.
     private func isProvisional(_ stamp: Stamp, left: UInt64?) -> Bool {
         guard hasLaggingSource, let left else { return false }
         return cluster.milliseconds + left <= stamp.milliseconds + UInt64(options.sourceLag.millisecondsRoundedUp)
@@ -94,7 +94,7 @@ extension UntypedCache {
 
     func refreshIfDue(_ key: HashedKey, _ found: FoundValue) { if isDue(key.hash, found) { refresh(key, above: found.stamp) } }
 
-    /// Reloads a key that this peer owns in the background, unless its stored entry is newer than `stamp`.
+    /// Starts a background reload of a key that this peer owns. The key is not reloaded if its stored entry is newer than `stamp`.
     package func refresh(_ key: HashedKey, above stamp: Stamp) {
         guard case .none = loads.progress(of: loadKey(key), latestKnownStamp: stamp) else { return }
         loads.refresh(miss(key, known: stamp, replacing: stamp))
@@ -102,8 +102,8 @@ extension UntypedCache {
 }
 
 extension KeyOwner {
-    /// Shortens the TTL of a value that was loaded within `sourceLag` after a removal. The database may not have received the write behind
-    /// that removal yet, especially if it was made in another region. The value must therefore be reloaded after the lag has passed.
+    /// If a value was loaded within `sourceLag` after a removal, makes the value expire when that lag has passed. The value may be
+    /// outdated, because the database may not yet have the write that caused the removal, especially if another region made that write.
     func limitedBySourceLag(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
         var removed = cache.store.clearWatermark(cache.index)
         if let info = key.withView(cache.storedInfo), info.isTombstone, !info.isAbsence { removed = max(removed, info.stamp) }

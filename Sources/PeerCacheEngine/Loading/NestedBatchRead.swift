@@ -15,10 +15,10 @@ struct NestedBatchRead: Sendable {
     /// The results of earlier private loads. It is set only if the reader is this cache's own batch loader.
     private let privateLoads: PrivateLoads?
 
-    /// How deeply private loads may nest. Without a limit, a key that really depends on itself would recurse instead of failing with
-    /// `.loadTimedOut`. The size of the largest running batch is added to the limit, because each key of a batch may depend on the next.
+    /// How deeply private loads may nest. Without a limit, a key that depends on itself would recurse forever instead of failing with
+    /// `.loadTimedOut`. `init` adds the size of the largest running batch to the limit, because each key of a batch may depend on the next.
     private static let depthMax = 32
-    /// How long a nested read waits for other peers before it starts a private load. This applies if a batch loader reads its own cache.
+    /// How long a batch loader that reads its own cache waits for other peers before it starts a private load.
     private static let remoteDelay = Duration.milliseconds(100)
 
     /// Returns `nil` unless the cache has a batch loader and the current task belongs to a loader.
@@ -44,8 +44,8 @@ struct NestedBatchRead: Sendable {
         }
     }
 
-    /// Reads many keys. For keys that other peers own, a private load races the ordinary read. Locally owned keys get their private load
-    /// from ``read(_:callerCanLoad:)`` if they miss. Starting another one here would double the loader calls at each level of nesting.
+    /// Reads many keys. For keys that other peers own, a private load races the ordinary read. For locally owned keys, private loads are
+    /// left to ``read(_:callerCanLoad:)``. Starting them here as well would double the loader calls at each level of nesting.
     func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let routing = cache.cluster.routing, indices = 0..<keys.count
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
@@ -96,7 +96,7 @@ struct NestedBatchRead: Sendable {
         return outcome
     }
 
-    /// Runs `shared`, and also `fallback` if `shared` takes longer than the delay. Returns the first result and cancels the other task.
+    /// Runs `shared`. If it has not finished after `delay`, also runs `fallback`. Returns the first result and cancels the slower task.
     /// - Parameter discard: Receives the result of the slower task if it completed anyway.
     private func race<Result: Sendable>(
         after delay: Duration, _ shared: @escaping @Sendable () async throws -> Result,
@@ -107,7 +107,7 @@ struct NestedBatchRead: Sendable {
             group.addTask {
                 try await ClusterClock.sleep(for: delay)
                 do { return try await fallback() } catch let error as any CodedError where error.kind == .overloaded {
-                    // Delay the fallback's error, because the shared read can still succeed. This task is cancelled when that read ends.
+                    // Wait before throwing, because `shared` can still succeed. This task is cancelled when `shared` finishes.
                     try await ClusterClock.sleep(for: cache.options.loadTimeout)
                     throw error
                 }

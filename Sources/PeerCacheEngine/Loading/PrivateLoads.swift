@@ -1,9 +1,9 @@
-/// Caches the results of the private (unshared, unstored) loads that one call of a batch loader causes. See ``NestedBatchRead``.
+/// Remembers the results of private loads for the duration of one batch loader call. ``NestedBatchRead`` explains private loads.
 ///
-/// Without this cache, a loader that reads each key's parent separately would load all ancestors again for every key. The results are never
-/// too old to reuse, because only that one loader call sees them, and its leases were taken before any private load began.
+/// Without it, a loader that reads each key's parent separately would reload all ancestors for every key. Reusing a result is safe, because
+/// only this one loader call sees it. The call took its leases before any private load began, so the result is never too old.
 package final class PrivateLoads: Sendable {
-    /// During a private load, passes these results down to the nested call of the batch loader, which can reuse them.
+    /// The outer loader call's results. It is set during a private load, so that the nested call of the batch loader can reuse them.
     @TaskLocal package static var joining: PrivateLoads?
 
     private static let countMax = 4_096

@@ -32,9 +32,9 @@ package final class CacheMetrics: Sendable {
 package enum CacheCounter: Int, CaseIterable, Sendable {
     /// Reads served by the near cache, by the local store, and by another peer.
     case nearHits, ownHits, peerHits
-    /// Misses by `MissReason`, even if a load then found a value. `missedUntold` counts the misses whose reason is unknown.
+    /// One counter for each `MissReason`, and `missedUntold` for an unknown reason. A miss counts even if a load then finds a value.
     case missedNeverHeld, missedExpired, missedEvicted, missedRemoved, missedTagged, missedUndecodable, missedLost, missedUntold
-    /// Loader calls on this peer, calls that threw or timed out, and reads that shared a running load.
+    /// Loader calls on this peer, loader calls that threw or timed out, and reads that waited for a load that was already running.
     case loads, loadErrors, coalescedWaits
     /// Reads rejected because too many loaders were running, or too many callers were waiting for the same load.
     case loadsRefused

@@ -11,7 +11,7 @@ package final class HotKeys: Sendable {
         /// is the inherited part.
         var counts: [Key: (count: Double, error: Double)] = [:]
         var total = 0.0
-        /// The number of samples offered while the total was above ``thinningThreshold``.
+        /// Counts the calls of `add` while `total` is above ``thinningThreshold``. The count decides which samples are kept.
         var samples = 0
     }
     private enum Sampled: Int, CaseIterable, Sendable { case reads }
@@ -20,7 +20,8 @@ package final class HotKeys: Sendable {
     /// One in this many reads is sampled.
     static let sampling: UInt64 = 64
     package static let halfLifeSeconds = 30.0
-    /// Above this total (about 100,000 reads per second), only one in ``thinning`` samples is kept, with a proportionally higher weight.
+    /// When `total` exceeds this value, only one in ``thinning`` samples is kept, and its weight is multiplied by ``thinning``. This
+    /// happens at about 100,000 reads per second.
     private static let thinningThreshold = 4_000_000.0
     private static let thinning = 8
 
@@ -29,7 +30,7 @@ package final class HotKeys: Sendable {
 
     /// Records a read that missed the near cache. For most reads, this costs one atomic addition.
     package func read(_ key: [UInt8], _ cache: CacheIndex) {
-        // Scramble the count with the golden ratio. Sampling every 64th read would always pick the same key of a repeating pattern.
+        // Multiply by the golden ratio to scramble the count. If reads repeat in a cycle, every 64th read could always be the same key.
         let scrambled = reads.storage.add(.reads, 1) &* 0x9E37_79B9_7F4A_7C15
         if scrambled < .max / Self.sampling { add(Key(cache: cache, bytes: key), weight: Double(Self.sampling)) }
     }
@@ -75,7 +76,7 @@ package final class HotKeys: Sendable {
         }
     }
 
-    /// Returns the hottest keys in descending order, with their share of all reads. Keys whose count may be mostly error are omitted.
+    /// Returns the most-read keys, hottest first, each with its share of all reads. Omits keys that inherited at least half of their count.
     package func top(_ count: Int) -> [(key: Key, share: Double, reads: Double)] {
         let (counts, total) = state.withLock { ($0.counts, $0.total) }
         guard total > 0 else { return [] }

@@ -7,14 +7,15 @@
 package final class NearCoherence: Sendable {
     /// The number of shards of the sharer directory, which records the readers of each key. Sharding reduces lock contention.
     private static let shardCount = 16
-    /// The longest expected transit time of a response. A reader's `nearFor` starts only when the response arrives, so the owner tracks the
-    /// reader for this much longer.
+    /// The longest time that a response is expected to take to reach a reader. The owner tracks a reader for `nearFor` plus this time,
+    /// because the reader's `nearFor` starts only when the response arrives.
     private static let transitMilliseconds: UInt64 = 10_000
 
     /// The state that an owner keeps for each reading peer.
     private final class Receiver: Sendable {
         let peer: PeerID
-        /// The reader's bit in a set of sharers. With more than 64 readers, some share a bit and receive each other's invalidations.
+        /// The bit that represents this reader in the sharer directory. If there are more than 64 readers, some readers share a bit and
+        /// receive each other's invalidations.
         let bit: UInt64
         let number: Atomic<UInt64>
         /// Whether an invalidation was lost. If so, the reader must be told to drop all entries from this owner.
@@ -62,8 +63,8 @@ package final class NearCoherence: Sendable {
 
     // MARK: As owner
 
-    /// Registers a peer that is about to receive a key's value and may keep it for `nearFor`. To rule out a concurrent write, the caller
-    /// must read the value, or recheck its stamp, after this returns.
+    /// Registers a peer that is about to receive a key's value and may keep it for `nearFor`. After this returns, the caller must read the
+    /// value or recheck its stamp. Otherwise, the peer could miss the invalidation for a concurrent write.
     /// - Returns: The invalidation sequence number for the response.
     func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: Duration) -> UInt64 {
         let receiver = receiver(peer), now = ClusterClock.coarseMilliseconds
@@ -79,7 +80,7 @@ package final class NearCoherence: Sendable {
         return receiver.number.load(ordering: .relaxed)
     }
 
-    /// Sends invalidations to the readers of a key whose value was replaced, or was reloaded after being dropped.
+    /// Sends invalidations to a key's readers. Call this when the key's value is replaced, or when a dropped value is loaded again.
     func changed(_ hash: UInt64, _ stamp: Stamp) {
         let sharers = shard(hash).directory.withLock {
             $0.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseMilliseconds)
@@ -116,7 +117,7 @@ package final class NearCoherence: Sendable {
         readers.withLock { receivers in
             if let receiver = receivers.byPeer[peer] { return receiver }
             receivers.count &+= 1
-            // Start the sequence numbers at the clock reading, so that they exceed any sent by an earlier `Receiver` for the same peer.
+            // Start numbering at the current clock reading. The numbers then exceed those of any earlier `Receiver` for this peer.
             let receiver = Receiver(peer, bit: 1 << (receivers.count % 64), number: clock.reading())
             receivers.byPeer[peer] = receiver
             return receiver
@@ -142,7 +143,7 @@ package final class NearCoherence: Sendable {
         switch invalidation.subject {
         case .everything: invalidateEntries(owner)
         case .key(let hash, let stamp):
-            // Ignore a stamp that is too far in the future, because the near cache would then reject all new entries up to that time.
+            // Do not use a stamp that is too far in the future. The near cache would reject new entries until the clock reached that stamp.
             if clock.accepts(stamp) { near.invalidate(hash: hash, upTo: stamp) } else { invalidateEntries(owner) }
         }
     }

@@ -28,7 +28,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     private let secret: UnsafeRawPointer
     private let cache: UInt16
     private let sampler: Unmanaged<NearSampler>
-    /// A hit is sampled for a staleness check if a hash of the current thread's hit count is at most this value.
+    /// Controls how many hits are checked for staleness. A hit is sampled if the thread's scrambled hit count is at most this value.
     private let sampleThreshold: UInt64
     /// Whether the near cache is enabled and stores decoded values.
     @usableFromInline package let storesDecodedValues: Bool
@@ -71,7 +71,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
                 return nil
             }
             let count = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) }
-            // Multiplying by the golden ratio spreads the samples. A fixed interval would always pick the same key of a repeated batch.
+            // Multiply by the golden ratio to scramble the count. If a batch is read repeatedly, every nth hit could be the same key.
             if count &* 0x9E37_79B9_7F4A_7C15 <= sampleThreshold { sampler._withUnsafeGuaranteedRef { $0.record(key, clock: hit.clock) } }
             return Hit(object: hit.object, line: hit.readerSlot)
         }

@@ -8,7 +8,7 @@ final class NearSampler: Sendable {
 
     struct Sample: Sendable {
         var key: [UInt8]
-        /// The hybrid clock value of the near-cache entry's stamp. `hitClock` is the clock value at the moment of the hit.
+        /// `clock` is the hybrid clock reading in the near-cache entry's stamp. `hitClock` is the reading at the time of the hit.
         var clock: UInt64
         var hitClock: UInt64
     }
@@ -27,7 +27,7 @@ final class NearSampler: Sendable {
 }
 
 extension UntypedCache {
-    /// Checks the sampled near-cache hits against their owners. Called every 100 ms.
+    /// Asks the owners of the sampled keys whether the near-cache hits were stale. Called every 100 ms.
     func compareSamples() {
         let samples = sampler.take()
         if samples.isEmpty { return }
@@ -43,7 +43,7 @@ extension UntypedCache {
         }
     }
 
-    /// Returns the clock of the owner's value or tombstone for a key, or `nil` if the owner has neither or does not respond.
+    /// Returns the clock reading in the stamp of the owner's entry. Returns `nil` if the owner has no entry or does not respond.
     private func ownerClock(_ key: [UInt8]) async -> UInt64? {
         let key = self.key(key)
         guard let owner = cluster.routing.owner(key.hash) else { return nil }

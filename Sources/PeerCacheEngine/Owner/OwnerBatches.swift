@@ -1,4 +1,4 @@
-/// Serves the requests of other peers for many keys at once.
+/// Serves batch reads and batch writes from other peers.
 extension KeyOwner {
     func serveGetMany(_ request: CacheRequest, usesNear: Bool) {
         guard let keys = WireKeys(request.message.body) else { return request.reply.reject(.malformed) }
@@ -38,8 +38,8 @@ extension KeyOwner {
         load(missing, items, request, usesNear: usesNear)
     }
 
-    /// Loads the keys that a `getMany` missed, and then responds. It responds early if another load might outlast the caller's deadline.
-    /// The caller then requests the keys that the response omits.
+    /// Loads the keys that a `getMany` missed, and then responds. If the next load might not finish before the caller's deadline, this
+    /// responds without the remaining keys. The caller then requests those keys again.
     private func load(_ missing: [(index: Int, key: HashedKey)], _ storedItems: BatchItems, _ request: CacheRequest, usesNear: Bool) {
         let callers = request.callers, reply = request.reply
         // Reserve a tenth of the timeout for the network.
@@ -80,8 +80,8 @@ extension KeyOwner {
     func serveWriteMany(_ request: CacheRequest, start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
         guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
-        // Track the batch as one write, because the caller journals every key under the batch's first stamp. If that stamp were reported as
-        // replicated before the batch ends, the caller would drop the remaining keys from its journal too early.
+        // Track the whole batch as one write. The caller journals all keys with the first key's stamp, and drops them from its journal when
+        // that stamp is reported as replicated. The stamp must therefore not be reported before the whole batch is written.
         let bufferIndex = cache.writes.replication.beginWrite()
         defer { cache.writes.replication.endWrite(bufferIndex) }
         var first = Stamp.zero, skipped: [UInt8] = []
@@ -105,11 +105,11 @@ extension KeyOwner {
 
 /// Builds the body of a `getMany` response. Keys that the caller must read individually are omitted.
 private struct BatchItems: Sendable {
-    /// The maximum size of the body, which keeps it below the threshold for chunked transfer.
+    /// The maximum size of the body. A body of this size is still small enough to be sent without chunking.
     static let bytesMax = 224 * 1024
 
     private var bytes: [UInt8] = []
-    /// The lowest invalidation sequence number among the items. If any item has 0, which forbids near-caching, no item is near-cached.
+    /// The lowest invalidation sequence number among the items. Zero forbids near-caching, so one zero forbids it for all items.
     private var near: UInt64?
 
     var isEmpty: Bool { bytes.isEmpty }

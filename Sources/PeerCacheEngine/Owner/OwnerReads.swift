@@ -42,7 +42,7 @@ package struct KeyOwner: KeyHolder {
         }
     }
 
-    /// Answers a caller that cannot reach the owner. A replica that may have missed a write reports a miss, and nothing is loaded.
+    /// Answers a caller that cannot reach the owner. This never loads the key. If this replica may have missed a write, it reports a miss.
     func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
         let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
         guard isLocalReplicaUsable(request.hash), isOwnerConnected else { return request.reply.send(.absent()) }
@@ -52,7 +52,7 @@ package struct KeyOwner: KeyHolder {
 
     // MARK: Reads
 
-    /// The result of a read that the owner can determine without waiting.
+    /// The result of a read, as far as the owner can determine it without waiting.
     package enum LocalRead<Value> {
         case found(Value)
         /// The key has no value, and this peer has no way to load it.
@@ -76,7 +76,7 @@ package struct KeyOwner: KeyHolder {
             return .found(value)
         }
         if callerCanLoad || cache.hasDataSource { return .needsLoad }
-        // The miss is only authoritative if the slot was not handed off and released meanwhile.
+        // Check again, because the slot may have been handed off and released during the lookup. The miss would then be false.
         return cache.replicator.isServing(hash) ? .absent : .refused
     }
 
@@ -86,8 +86,8 @@ package struct KeyOwner: KeyHolder {
         return found
     }
 
-    /// Resolves a miss for all waiters. It tries a cached absence, the local store, the tier, and finally the loader, whose result is
-    /// stored and replicated.
+    /// Resolves a miss for all waiters. It checks for a cached absence, then tries the local store, the tier, and finally the loader. The
+    /// loader's result is stored and replicated.
     package func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
         if cache.mayServeStale || cache.loads.canGrantLease(lease.stamp), isLocalReplicaUsable(key.hash), cache.isKnownAbsent(key) {
             return .absent
@@ -106,8 +106,8 @@ package struct KeyOwner: KeyHolder {
             fill(content, to: key, lease, writesBehind: !(tierResult.isMiss && content.isRemoval))
         }
         if let result { return result }
-        // There is no loader, and all callers that could load the key have left. Report the key as absent only if this peer still serves
-        // its slot, because otherwise the new owner may have a value. Check the store once more, in case the key was written meanwhile.
+        // The cache has no loader, and no caller that can load the key is still waiting. If the slot has moved, do not report a miss,
+        // because the new owner may have a value. Otherwise, check the store once more, in case the key was written meanwhile.
         guard cache.replicator.isServing(key.hash) else { return .notServing }
         return cache.storedValue(key).map { .value(LoadedValue($0)) } ?? .absent
     }
@@ -132,8 +132,7 @@ package struct KeyOwner: KeyHolder {
         let result: WriteResult = key.withView { key in
             content.withView { content in
                 if case .value(let value, _, _, _) = content {
-                    // Skip a value with an outdated source version. No replica will ever see it, so there is no need to raise the
-                    // watermark.
+                    // Skip a value with an outdated source version. No replica receives it, so the watermark need not be raised.
                     let version = cache.store.sourceVersion(value, cache.index)
                     guard version == 0 || cache.store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
                     else { return .superseded }
@@ -159,7 +158,7 @@ package struct KeyOwner: KeyHolder {
         return await store.readThrough(key, for: self, lease)
     }
 
-    /// Records a read to be reported to the replicas, so that they do not evict the key (`Protocol.md, "Isolation of caches"`).
+    /// Records a read. Reads are reported to the replicas, so that they do not evict the key (`Protocol.md, "Isolation of caches"`).
     func recordRead(_ hash: UInt64) { if cache.options.copies > 1 { cache.replicator.recentReads.record(cache.id(hash)) } }
 }
 
@@ -174,8 +173,8 @@ extension UntypedCache {
         await loads.wait { joinLoad(key, known: known, callerCanLoad: callerCanLoad, waiter: $0) }
     }
 
-    /// Starts or joins a load without suspending. If the loader fails, is slow or is not needed, `waiter` may get a cached result instead.
-    /// - Returns: The ID with which the wait can be abandoned.
+    /// Starts or joins a load without suspending. `waiter` may get a cached result if the loader fails, is slow or is not needed.
+    /// - Returns: An ID that the caller can use to stop waiting.
     package func joinLoad(_ key: HashedKey, known: Stamp, callerCanLoad: Bool, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         var miss = missCheckingTags { self.miss(key, known: max(known, $0)) }
         miss.canLoad = callerCanLoad
@@ -227,14 +226,14 @@ extension UntypedCache {
         LoadKey(cache: index.value, bytes: key.bytes, placement: cluster.routing.digest, hash: key.hash)
     }
 
-    /// Returns whether a load can reach the data source, through the cache's loader or through a waiting caller.
+    /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
     func canLoad(_ lease: Stamp) -> Bool { loader != nil || loads.canGrantLease(lease) }
 
-    /// Loads a key from the data source. Waiting callers that can load the key themselves are tried first, and then the cache's loader.
+    /// Loads a key from the data source. If a waiting caller can load the key, that caller is asked first. Otherwise, the loader runs.
     /// - Parameters:
-    ///   - stamp: The stamp under which the result is stored. The default is `lease`.
+    ///   - stamp: The stamp to store the result with. The default is `lease`.
     ///   - old: Looks up the value that is being replaced. It is called only if that value is needed.
-    ///   - fill: Stores the loaded value or absence. It returns `false` if the result was not stored and only goes to the waiters.
+    ///   - fill: Stores the loaded value or absence, and returns whether it was stored. The waiters receive the result either way.
     /// - Returns: `nil` if the cache has no loader and no caller has loaded the key.
     package func loadFromSource(
         _ key: HashedKey, lease: Stamp, storedAs stamp: Stamp? = nil, replacing old: () -> FoundValue? = { nil },

@@ -17,8 +17,8 @@ extension KeyOwner {
     /// Like ``send(_:of:stamp:to:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
     func sendTracked(_ content: Content, of key: HashedKey, _ stored: Stored, _ bufferIndex: Int) {
         if content.large != nil {
-            // A large value is sent in chunks, and ``ReplicationTracker``'s check could overtake the last chunk. So wait for the replicas
-            // to acknowledge this write instead.
+            // Wait for the replicas to acknowledge a large value. ``ReplicationTracker`` cannot verify its delivery, because the value is
+            // sent in chunks and the tracker's request could arrive before the last chunk.
             let isStarted = cluster.tasks.start {
                 let timeout = cluster.requestTimeout, others = stored.others
                 _ = await replicateAndWait(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
@@ -54,8 +54,8 @@ extension KeyOwner {
         let response = await cluster.call(
             replica, cache.message(.replicate(stamp), key: key.bytes, content: content), timeout: RequestTimeout(timeout))
         switch response {
-        // A small write may still arrive, and ``ReplicationTracker`` will check that. The tracker cannot check a large write, because the
-        // check could overtake the value's chunks.
+        // A small write may still arrive, so let ``ReplicationTracker`` verify its delivery. This does not work for a large write, because
+        // the tracker's request could arrive before the value's last chunk.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
             cache.writes.replication.sent(key.hash, to: replica)
         default:
@@ -68,8 +68,8 @@ extension KeyOwner {
         return false
     }
 
-    /// Returns whether the value has expired, so that replicas need not keep it. The check has a margin of 128 ms, because a store can
-    /// expire a value 64 ms too early and the peers' clocks can differ by another 64 ms.
+    /// Returns whether the value has expired or will expire within 128 ms. Replicas need not keep such a value. The margin exists because a
+    /// store can expire a value 64 ms too early, and the peers' clocks can differ by another 64 ms.
     private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
         return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick().later(by: 1)) == nil
@@ -87,7 +87,7 @@ extension KeyOwner {
         if case .value(_, _, .fill, _) = content {} else { for observer in cache.observers { observer.replicated(request.hash) } }
         let outdated = cache.nearInvalidationStamp(request.hash, stamp)
         cache.dropNear(request.view, below: outdated)
-        // Even the owner can receive a newer entry, from a repair or from the previous owner.
+        // This peer may own the key. An owner can receive a newer entry from a repair or from the previous owner.
         if result == .stored, cache.usesNear { cache.coherence.changed(request.hash, outdated) }
         request.reply.send(.applied(ResponseStatus(result)))
     }

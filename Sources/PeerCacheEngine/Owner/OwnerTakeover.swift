@@ -1,15 +1,14 @@
-/// Forwards reads of slots that this peer is still taking over to the peer that has the data (`Protocol.md, "Takeover"`).
+/// Serves reads while this peer is still taking over a slot, by forwarding them to the peer that has the data (`Protocol.md, "Takeover"`).
 ///
 /// Waiting for the slot would be too slow. A busy cache reads from all slots within seconds, so reads would wait for most of the transfer.
 extension KeyOwner {
-    /// Limits concurrent forwarded reads, so that their responses use bounded memory and the transfer's own requests are not crowded out.
+    /// Limits concurrent forwarded reads. This bounds the memory for their responses, and leaves room for the slot transfer's requests.
     static let maxForwardedReads = 256
     private static let forwardedReadTimeout = RequestTimeout(.milliseconds(250))
 
     /// Reads a key from the member that is transferring the key's slot to this peer. This may be called on an event loop.
-    ///
-    /// - Parameter completion: Receives the value, or `nil` if the read failed or missed. In that case the slot moves to the front of the
-    ///   transfer queue. The caller must retry the read, because a key cannot be loaded until its slot has arrived.
+    /// - Parameter completion: Receives the value, or `nil` if the read failed or missed. After `nil`, the slot moves to the front of the
+    ///   transfer queue, and the caller must retry the read. The key cannot be loaded until its slot has arrived.
     func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (FoundValue?) -> Void) {
         let replicator = cache.replicator
         @Sendable func complete(_ found: FoundValue?) {
@@ -23,7 +22,7 @@ extension KeyOwner {
 
     private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
         guard let source = cache.replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
-        // Skip a member that has been unresponsive. Otherwise, each key of a batch read would wait for it in turn, past the deadline.
+        // Skip a member that has sent nothing recently. Otherwise, a batch read could time out once per key and miss its deadline.
         guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds,
             ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds,
             case .found(var found) = await cache.fetch(key, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
@@ -31,7 +30,7 @@ extension KeyOwner {
         let isCurrent = key.bytes.withUnsafeBytes {
             cache.store.wouldKeep(cache.id(key.hash), $0.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)
         }
-        // This peer has not registered the reader, so it would not invalidate a near-cache entry.
+        // Forbid near-caching. This peer has not registered the reader, so it would not send the reader invalidations.
         found.isCacheable = false
         return isCurrent ? found : nil
     }

@@ -53,8 +53,8 @@ extension KeyOwner {
             }
             var versioned = await readThroughForUpdate(key, above: latestStamp) ?? VersionedValue(found: nil, latestKnownStamp: latestStamp)
             versioned.updateLock = updateLock
-            // Check again that this peer serves the slot. If it has just released the slot, the miss is false and the update would start
-            // over from an empty value.
+            // Check again that this peer serves the slot. If the slot was just released, the key may still have a value on the new owner.
+            // Reporting a miss would make the update start from an empty value.
             if cache.replicator.isServing(key.hash) { return versioned }
         }
         cache.updateQueue.release(key.bytes, updateLock)
@@ -83,12 +83,12 @@ extension KeyOwner {
             latestKnownStamp: lease.stamp)
     }
 
-    /// Whether a write to a locked key is blocked only by a late renewal of this peer's ownership lease.
+    /// Whether the caller holds the key's lock, but cannot write yet because the renewal of this peer's ownership lease is late.
     func isWaitingForRenewal(_ key: HashedKey, lockedBy token: UInt64) -> Bool {
         !cache.replicator.lease.allowsWrites && cache.replicator.lease.isHeld && cache.updateQueue.isLocked(key.bytes, by: token)
     }
 
-    /// Waits for a late renewal of this peer's lease. Refusing the write instead would release the key's lock in mid-transaction.
+    /// Waits until the ownership lease is renewed. Refusing the write would release the key's lock in the middle of a transaction.
     package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
         while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }

@@ -41,16 +41,16 @@ extension KeyOwner {
     package struct Write {
         package var content: Content
         /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. The owner refuses the write after this
-        /// time. Otherwise, an owner that resumes after a pause would apply old requests and overwrite writes that its successor has
-        /// acknowledged.
+        /// time. Otherwise, an owner that resumes after a pause could apply old requests. These would overwrite writes that the next owner
+        /// has acknowledged in the meantime.
         package var deadlineMilliseconds: UInt64?
         /// The time at which a remote caller began this attempt. It is zero if the ``WriteFence`` does not apply to the write.
         var start = Stamp.zero
         /// For an update, the state of the key from which the new value was computed.
         package var versionedValue: VersionedValue?
-        /// For a journal replay, the stamp of the journaled write. Only an entry that is older than this is removed.
+        /// For a journal replay, the stamp of the journaled write. The replay removes the key's entry only if it is older than this stamp.
         package var olderThan: Stamp?
-        /// Whether the write came from another region. That region notifies the remaining regions itself.
+        /// Whether the write came from another region. If so, it is not forwarded, because the source region notifies all other regions.
         package var isFromRegion = false
 
         package init(
@@ -84,8 +84,8 @@ extension KeyOwner {
     /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged the write, or if the lease lapsed meanwhile.
     package func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = cache.replicator.lease.generation
-        // While a write is tracked, no later write can be reported as replicated, so keep that time short. Start tracking after waiting for
-        // the key's lock, and stop before waiting for the tier.
+        // Track the write only briefly, because no later write can be reported as replicated in the meantime. Tracking starts after the
+        // wait for the key's lock, and ends before the wait for the tier.
         var bufferIndex: Int?
         defer { if let bufferIndex { cache.writes.replication.endWrite(bufferIndex) } }
         let stored = await cache.updateQueue.write(
@@ -102,8 +102,8 @@ extension KeyOwner {
             let isConfirmed = await replicateAndWait(
                 write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
             guard isConfirmed || !isRequired else { throw unacknowledgedError }
-            // Some replicas have not confirmed the write, so keep tracking it. It could still be lost, because the peers that have it may
-            // be on the minority side of a partition without knowing it yet.
+            // Some replicas have not confirmed the write, so keep tracking it. The write could still be lost, because the peers that have
+            // stored it may be on the minority side of an undetected partition.
             if !isConfirmed || count < stored.others.count {
                 if let bufferIndex { cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others) }
                 if write.deadlineMilliseconds == nil { cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me) }
@@ -136,8 +136,8 @@ extension KeyOwner {
     /// Stamps a write and applies it to the local store. The result tells the caller how to proceed.
     package func store(_ write: Write, to key: HashedKey) -> Stored {
         defer { if let versioned = write.versionedValue { cache.updateQueue.release(key.bytes, versioned.updateLock) } }
-        // If the caller's transaction has locked the key, no other write can have changed it. So skip the stamp comparison, which would
-        // fail whenever an eviction raises the watermark.
+        // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
+        // comparison would fail needlessly whenever an eviction raises the watermark.
         let lockToken = write.versionedValue?.updateLock, isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
         let expected = isLocked ? nil : write.versionedValue?.latestKnownStamp
         var isBlocked = false
@@ -149,8 +149,8 @@ extension KeyOwner {
         let (result, stamp) = key.withView { view in
             write.content.withView { content in
                 cache.write(content, to: view) {
-                    // This closure runs under the store's lock. So if a transaction is locking the key right now, either we see its lock
-                    // here, or it reads our write. If this write holds the key lock itself, check that the lock has not expired.
+                    // This closure runs under the store's lock. If a transaction locks the key concurrently, either this check sees the key
+                    // lock, or the transaction reads the new value. A write that holds the key lock must check that it has not expired.
                     let queue = cache.updateQueue
                     let isLockedOut =
                         isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, updateLock: lockToken)

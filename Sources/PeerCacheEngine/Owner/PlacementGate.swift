@@ -1,8 +1,8 @@
 /// Keeps the keys of primary-backup caches from moving to another owner while they are locked.
 ///
-/// A new owner serves a slot only after the previous owner has adopted the new placement. A peer therefore closes this gate before it
-/// adopts a placement. While the gate is closed, the peer grants no new locks and waits for existing locks to be released or to expire.
-/// Locks expire early during this wait, because a large transaction could otherwise hold them for long and delay all takeovers.
+/// A new owner serves a slot only after the previous owner has adopted the new placement. A peer closes this gate before it adopts a
+/// placement. While the gate is closed, the peer grants no new locks and waits for existing locks to be released or to expire. Locks expire
+/// sooner than usual during this wait. Otherwise, one large transaction could delay all takeovers for a long time.
 package final class PlacementGate: Sendable {
     /// How long a closed gate waits for locks, in nanoseconds.
     package struct Timeouts {
@@ -31,7 +31,7 @@ package final class PlacementGate: Sendable {
 
     init(clock: ClusterClock, caches: CacheRegistry) { (self.clock, self.caches) = (clock, caches) }
 
-    /// Check this after locking a key. If the gate closes at the same time, the caller sees `true` or ``whileClosed(_:)`` sees the lock.
+    /// Check this after locking a key. If the gate closes concurrently, either this returns `true` or ``whileClosed(_:)`` sees the lock.
     package var isClosed: Bool { state.withLock { $0.isClosed } }
 
     /// Whether the placement is changing, or has changed after `stamp` was created.
@@ -50,7 +50,7 @@ package final class PlacementGate: Sendable {
         let timeouts = timeouts.withLock { $0 }, closedAt = ClusterClock.monotonicNanoseconds
         var progress: [UInt64: Progress] = [:], nextCheck = closedAt
         while !Task.isCancelled {
-            // Do not wait for the locks of strict caches, because their quorum writes can finish only after the peers adopt the placement.
+            // Do not wait for locks in strict caches. Their quorum writes cannot finish until the peers have adopted the placement.
             let queues = caches.inUse.filter { $0.votes == nil && $0.updateQueue.hasLocksExactly }.map(\.updateQueue)
             if queues.isEmpty { return }
             let now = ClusterClock.monotonicNanoseconds

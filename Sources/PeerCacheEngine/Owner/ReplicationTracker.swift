@@ -36,13 +36,13 @@ package final class ReplicationTracker: Sendable {
         if !slots.isEmpty { replicator.missed(slots, by: replica) }
     }
 
-    /// Resets the progress after the clock has moved backwards. Writes from before that clock change never reached other peers.
+    /// Resets the progress after the clock has moved backwards. This is safe because the earlier writes never reached other peers.
     package func reset() { progress.withLock { $0.reset() } }
 
     /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
     package func tick() {
-        // Set the flag before reading the round. Otherwise, we could read a round just as another check finishes it, and our result would
-        // then be credited to the next round.
+        // Set the flag before reading the round. Otherwise, the previous check could end the round just after it was read. The result of
+        // this check would then be counted for the wrong round.
         guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let sentInRound = progress.withLock { progress in
             // The clock is read under the lock, so every write that begins later gets a higher stamp.
@@ -63,8 +63,8 @@ package final class ReplicationTracker: Sendable {
         if isStarted == nil { isChecking.store(false, ordering: .releasing) }
     }
 
-    /// Asks another peer how far its writes have been replicated, and returns `nil` if it does not respond. A response also proves that the
-    /// peer has applied all messages that were sent to it earlier.
+    /// Asks another peer how far its own writes have been replicated. Returns `nil` if the peer does not respond. A response also proves
+    /// that the peer has applied all earlier messages from this peer.
     func replicatedThrough(at other: PeerID) async -> UInt64? {
         guard case .clock(let clock) = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout) else { return nil }
         return clock

@@ -49,8 +49,8 @@ extension FoundValue {
     }
 }
 
-/// Runs one load per key, and gives its result to all callers that are waiting for the key. ``LoadCoalescer`` makes the decisions, and this
-/// class runs the tasks, timeouts and load leases.
+/// Runs one load per key, and gives the result to all callers that are waiting for the key. ``LoadCoalescer`` makes the decisions. This
+/// class carries them out, and manages the tasks, timeouts and load leases.
 package final class SingleFlight: Sendable {
     package typealias Waiter = @Sendable (LoadResult) -> Void
 
@@ -59,13 +59,13 @@ package final class SingleFlight: Sendable {
         package let key: LoadKey
         /// The lease to use if a new load starts.
         package let lease: Stamp
-        /// A load that began at or before this stamp may return an outdated value, so it is not shared.
+        /// The waiter does not join a load that began at or before this stamp, because that load may return an outdated value.
         package let latestKnownStamp: Stamp
         var continuesWithoutWaiters = false
         var canLoad = false
         /// Finds or loads the value, and stores it. For a primary-backup cache, this calls `KeyOwner.findOrLoad`.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
-        /// Checks whether the loaded value is too old for the waiter. If so, it returns another load to join, and otherwise `nil`.
+        /// Returns a newer load to join if the loaded value is too old for the waiter, or `nil` if the value is acceptable.
         var retryIfStale: (@Sendable (LoadedValue) -> Miss?)?
     }
 
@@ -86,8 +86,8 @@ package final class SingleFlight: Sendable {
         var waiting: [WaiterID: Waiting] = [:]
         var grants: [Stamp: GrantedLease] = [:]
         var tasks: [Stamp: UInt64] = [:]
-        /// The last waiter ID. Waiter IDs also serve as lease numbers. They start at the current time, so that a re-registered cache does
-        /// not reuse the number of a lease that is still held.
+        /// The last waiter ID. Waiter IDs also serve as lease numbers. The IDs start at the current time, because a caller may still hold a
+        /// lease from before the cache was re-registered. That lease's number must not be reused.
         var lastWaiterID = WaiterID(ClusterClock.monotonicNanoseconds)
         var isStopped = false
 
@@ -101,7 +101,6 @@ package final class SingleFlight: Sendable {
     private let cache: String
     private let timeout: Duration
     private let keysAreSecret = Atomic(false)
-    /// The tasks that run loads, and those that run soft timeouts.
     private let tasks: TaskOwner, timers: TaskOwner
     private let clock: ClusterClock
     private let counters: StripedCounters<CacheCounter>
@@ -121,7 +120,7 @@ package final class SingleFlight: Sendable {
     // MARK: Waiters
 
     /// Joins the running load of a key or starts one. `waiter` is called exactly once, on any thread, possibly before this returns.
-    /// - Returns: The ID with which the wait can be abandoned.
+    /// - Returns: An ID that the caller can use to stop waiting.
     @discardableResult
     func join(_ miss: Miss, waiter: @escaping Waiter) -> WaiterID {
         let now = clock.nowForLoads()
@@ -163,7 +162,7 @@ package final class SingleFlight: Sendable {
 
     package func load(_ miss: Miss) async -> LoadResult { await wait { join(miss, waiter: $0) } }
 
-    /// Suspends until the waiter passed to `join` is called. If the task is cancelled, the load continues for the other waiters.
+    /// Calls `join` with a waiter, and suspends until that waiter gets a result. Cancelling the task does not affect other waiters.
     /// - Parameter join: Registers the waiter and returns its ID.
     package func wait(_ join: (@escaping Waiter) -> WaiterID) async -> LoadResult {
         let ticket = Lock<(id: WaiterID?, isCancelled: Bool)>((nil, false))
@@ -318,7 +317,7 @@ package final class SingleFlight: Sendable {
     }
 
     private func start(_ lease: Stamp, _ load: @escaping @Sendable (Stamp) async -> LoadResult) {
-        // Start the task under the lock. Finishing also takes the lock, so the task cannot finish before it is in the table.
+        // Start the task under the lock. `finished` takes the same lock, so it cannot run before the task is in `state.tasks`.
         let isStarted = state.withLock { state in
             state.tasks[lease] = tasks.start {
                 var result = await load(lease)

@@ -1,7 +1,7 @@
 /// Queues the callers that compete for a key at its owner, in FIFO order. A caller holds one of two kinds of lock:
 ///
-/// * An *update lock* makes updates fair. Each caller computes its update itself, so the caller nearest to the owner would otherwise win
-///   every conflict. A caller that loses a conflict requests this lock, and other updates then wait. Plain reads and writes ignore it.
+/// * An *update lock* makes updates fair. Callers compute updates themselves, so without the lock the nearest caller would win every
+///   conflict. A caller that loses a conflict requests the lock, and other updates then wait. Plain reads and writes ignore the lock.
 /// * A ``KeyLock`` belongs to a transaction. It blocks updates and plain writes. It also blocks reads, unless the lock is read-only.
 ///
 /// While nothing is queued, each check costs one atomic load.
@@ -23,7 +23,7 @@ package final class UpdateQueue: Sendable {
         var since: Int64
         var waiting: [Waiter] = []
     }
-    /// The lock requests of one transaction that are being served.
+    /// Tracks a transaction's lock requests while this peer is serving them.
     private struct Requests {
         var count = 0
         var isAborted = false
@@ -46,7 +46,7 @@ package final class UpdateQueue: Sendable {
 
     package var hasLocks: Bool { lockCount.load(ordering: .relaxed) > 0 }
 
-    /// Like ``hasLocks``, but takes the state's lock, so it cannot miss a key lock that another thread has just granted.
+    /// Like ``hasLocks``, but reads the count under the mutex. It therefore sees a key lock that another thread has just granted.
     var hasLocksExactly: Bool { state.withLock { $0.lockCount > 0 } }
 
     /// The locked keys, each with the token of its transaction.
@@ -68,7 +68,7 @@ package final class UpdateQueue: Sendable {
         return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
-    /// Releases a lock and grants it to the next waiter. A request that is still waiting is cancelled instead. Repeated calls are ignored.
+    /// Releases a lock and grants it to the next waiter. If `lockToken` is still queued, cancels that wait. Repeated calls are ignored.
     package func release(_ key: [UInt8], _ lockToken: UInt64) {
         guard lockToken != 0 else { return }
         var abandoned: Waiter?
@@ -92,12 +92,12 @@ package final class UpdateQueue: Sendable {
 
     // MARK: Key locks
 
-    /// Waits for the key's lock, which ``release(_:_:)`` releases. Returns false if the lock's deadline passes first.
+    /// Acquires the key's lock, or returns `false` if the lock's deadline passes first. Release the lock with ``release(_:_:)``.
     package func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool {
         await enqueue(key, lock: lock, createsQueue: true, until: lock.deadline) != 0
     }
 
-    /// Registers a lock request that a task will serve, so that ``abortRequests(of:)`` can stop it. Balance it with ``endRequest(of:)``.
+    /// Registers a lock request so that ``abortRequests(of:)`` can stop it. Call ``endRequest(of:)`` when the request has been served.
     package func beginRequest(of token: UInt64) { state.withLock { $0.requests[token, default: Requests()].count += 1 } }
 
     package func endRequest(of token: UInt64) {
@@ -120,7 +120,7 @@ package final class UpdateQueue: Sendable {
     /// Whether a transaction that may write the key has locked it.
     package func blocksRead(of key: [UInt8]) -> Bool { lock(of: key)?.isReadOnly == false }
 
-    /// Queues a read behind the key's lock, so that it cannot see a transaction that is only partly written.
+    /// Waits until the key's lock is released, so that a read cannot see only some of a transaction's writes.
     package func waitToRead(_ key: [UInt8]) async {
         if blocksRead(of: key) { release(key, await acquireUpdateLock(key, isWanted: false)) }
     }
@@ -168,7 +168,7 @@ package final class UpdateQueue: Sendable {
                 let current = state.queues[key]?.holder
                 guard current != nil || createsQueue, !state.isStopped else { return 0 }
                 if let lock, state.requests[lock.token]?.isAborted == true { return 0 }
-                // A transaction repeats its request if the reply was lost.
+                // The transaction may already hold the lock, because it repeats its request if the response was lost.
                 if let lock, current?.token == lock.token { return lock.token }
                 state.lastUpdateLock += 1
                 let holder = Holder(token: lock?.token ?? state.lastUpdateLock, lock: lock)
@@ -200,11 +200,11 @@ package final class UpdateQueue: Sendable {
     }
 }
 
-/// A transaction's lock on keys at their owner. It is a lease, so a caller that crashes or stalls cannot block the keys for long.
+/// A transaction's lock on keys, held at their owner. The lock expires, so a caller that crashes or stalls cannot block the keys for long.
 package struct KeyLock: Sendable {
-    /// How long a lock outlives its ``deadline``. The transaction computes and writes its result in this time.
+    /// How long a lock stays valid after its ``deadline``. The transaction uses this time to compute and write its result.
     package static let graceNanoseconds: Int64 = 2_000_000_000
-    /// How long a caller keeps waiting for a response after the deadline. This is needed because the owner checks timeouts every 100 ms.
+    /// How long a caller keeps waiting for a response after the deadline. The owner checks timeouts only every 100 ms, so it can be late.
     package static let replyNanoseconds: Int64 = 500_000_000
 
     /// Identifies the transaction. Its writes carry the token in their `updateLock` field.

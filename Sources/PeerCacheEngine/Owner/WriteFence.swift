@@ -1,16 +1,15 @@
-/// Keeps an unanswered attempt of a write from taking effect after its retry (`Protocol.md, "Request handling on the owner"`).
+/// Prevents a delayed write from being applied after the caller has retried it (`Protocol.md, "Request handling on the owner"`).
 ///
 /// Suppose an attempt is stuck on an old connection. The caller retries on a new connection and later removes the key. If the stuck attempt
-/// arrived now, it would bring the value back. So every write carries a *fence*, the start time of its caller's last unanswered attempt,
-/// and the owner refuses attempts that began at or before the highest fence it has seen. One fence for all callers is enough, because a
-/// caller whose current attempt is refused simply retries.
+/// arrived now, it would bring the value back. To prevent that, every write carries a *fence*, which is the start time of the caller's last
+/// unanswered attempt. The owner keeps the highest fence that it has seen, and refuses attempts that began at or before that time. All
+/// callers can share one fence, because a caller that is refused unnecessarily just retries.
 final class WriteFence: Sendable {
-    /// Both values are clock readings. Relaxed ordering is enough, because a write raises the fence before it takes the store's lock, and
-    /// later writes of that key check the fence under the same lock.
+    /// Both values are clock readings. Relaxed ordering is enough, because the store's lock orders the accesses. A write raises the fence
+    /// before it takes that lock, and later writes to the same key check the fence while they hold the lock.
     private let lastUnanswered = Atomic<UInt64>(0)
     private let fence = Atomic<UInt64>(0)
 
-    /// Resets the fence, because the clock has moved backwards.
     func reset() {
         lastUnanswered.store(0, ordering: .relaxed)
         fence.store(0, ordering: .relaxed)
@@ -18,7 +17,7 @@ final class WriteFence: Sendable {
 
     // MARK: At the caller
 
-    /// Sends one attempt of a write. If there is no response, the attempt's start time becomes the fence that later attempts carry.
+    /// Sends one attempt of a write. If there is no response, later attempts carry this attempt's start time as their fence.
     /// - Parameter send: Sends the request, which must carry the given start time and fence.
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
         let startStamp = clock.nextReading(above: 0)

@@ -1,4 +1,4 @@
-/// Drives this peer's ``OwnershipLease``: sends the renewals, and publishes the result for requests to check without a lock.
+/// Renews this peer's ``OwnershipLease``, and publishes the lease's state in atomics so that requests can check it without a lock.
 package final class LeaseKeeper: Sendable {
     private struct State {
         var lease: OwnershipLease
@@ -11,7 +11,7 @@ package final class LeaseKeeper: Sendable {
     let duration: Duration
     private let writeDuration: Duration
     private let isolationTimeout: Duration
-    /// The end of the lease for reads and for writes, in monotonic milliseconds.
+    /// `validUntil` is when reads must stop, and `writableUntil` is when writes must stop. Both are in monotonic milliseconds.
     private let validUntil = Atomic<UInt64>(0)
     private let writableUntil = Atomic<UInt64>(0)
     private let publishedGeneration = Atomic<UInt64>(0)
@@ -41,8 +41,8 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
     package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
 
-    /// Whether this peer is in a minority and `other` is unresponsive. Writes to `other` then fail without being sent, so the caller knows
-    /// that they had no effect.
+    /// Whether this peer is in a minority and `other` is unresponsive. In that case, writes to `other` are rejected instead of being sent.
+    /// The caller can then be sure that they had no effect.
     func isCutOff(from other: PeerID) -> Bool {
         guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
         return ClusterClock.monotonicNanoseconds - connection.lastReceivedNanoseconds > duration.nanosecondsSaturating / 2
@@ -78,7 +78,7 @@ package final class LeaseKeeper: Sendable {
     /// Calls `handle` with the changes since the last call. The caller must hold the replicator's lock.
     func reportChanges(to handle: (ReplicaMachine.Input) -> Void) {
         let change = state.withLock { state in
-            // Update the lease's time here, so that ``ReplicaMachine`` learns of a process pause before it handles any other input.
+            // Tick the lease first. If the process was paused, ``ReplicaMachine`` must learn of that before it handles any other input.
             state.lease.tick(now: ClusterClock.monotonicNanoseconds)
             publish(state)
             return state.lease.pendingChange
@@ -100,7 +100,7 @@ package final class LeaseKeeper: Sendable {
 
     // MARK: Renewals
 
-    /// Sends renewals until the task is cancelled. They run on an event loop, so that busy application tasks cannot make the lease lapse.
+    /// Sends renewals until the task is cancelled. It uses an event loop, so that busy application tasks cannot make the lease lapse.
     package func run(on group: any EventLoopGroup) async {
         if cluster.isObserver { return }
         let isCancelled = Lock(false), interval = TimeAmount(writeDuration / Self.renewalsPerWriteDuration)
@@ -132,8 +132,8 @@ package final class LeaseKeeper: Sendable {
         let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
         for voter in voters {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
-            // Bypass the request limit, because reads that wait for a stalled data source could exhaust that limit. Renewals cannot pile
-            // up, because each has a deadline.
+            // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each
+            // renewal has a deadline, so renewals cannot pile up.
             connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in
                 // A peer running commit a5176cb does not know this request, but its answer still shows that it is reachable.
                 if response.status == .ok || response.status == .unsupported {

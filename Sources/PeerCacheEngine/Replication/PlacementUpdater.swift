@@ -1,8 +1,8 @@
 /// Builds a placement from each new member list, and passes it to the other components. Updates run one at a time, off the hot path.
 package final class PlacementUpdater: Sendable {
-    /// The most replicas that an entry can have, including the owner's.
+    /// The maximum number of replicas of an entry, including the owner.
     package static let copiesMax = 7
-    /// The number of copies to assume if this peer has no primary-backup cache. Such a peer still holds slots of other peers' caches.
+    /// The number of copies to assume if this peer has no primary-backup cache. Such a peer still holds slots for other peers' caches.
     package static let defaultCopies = 2
 
     private let lock = Lock(())
@@ -46,9 +46,9 @@ package final class PlacementUpdater: Sendable {
     }
 
     /// Reapplies the placement after a cache was registered, because that cache may need more replicas than the existing caches.
-    /// - Parameter isStrict: Whether the new cache is strict. The voters are updated only in that case, because it briefly stops voting.
+    /// - Parameter isStrict: Whether the new cache is strict. Only then are the voters updated, because an update briefly stops voting.
     package func cachesChanged(isStrict: Bool) {
-        // A peer that is not listening yet will place all of its caches when it starts.
+        // If the peer is not listening yet, it will apply the placement for all caches when it starts.
         guard cluster.lifecycle.transport != nil else { return }
         lock.withLock { _ in publish(cluster.routing, isNew: true, isForVoters: isStrict) }
     }
@@ -62,8 +62,8 @@ package final class PlacementUpdater: Sendable {
         let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
         cluster.table.publish(routing)
 
-        // Invalidate the near-cache entries of moved slots, because the new owners do not track them. Do this after publishing the routing,
-        // because until then reads still go to the old owners.
+        // Invalidate the near-cache entries of moved slots, because the new owners will not send invalidations for those entries. This must
+        // follow `publish`. Before that call, a read could still fetch another entry from the old owner.
         coherence.near.markPossiblyStale(moved)
         plugins.send(.didChangePlacement(routing, before: old, moved: moved))
         replicator.send(effects)
@@ -114,8 +114,8 @@ package final class PlacementUpdater: Sendable {
                 update(view: view)
                 continue
             }
-            // Building a large placement is expensive, and a rolling deploy changes the member list constantly. So pause after each build,
-            // to use at most a tenth of a core. The pause is capped at 100 ms, because requests for moved keys wait until the peers agree.
+            // Building a large placement is expensive, and a rolling deploy triggers many builds. A pause after each build limits the cost
+            // to a tenth of a core. The pause is at most 100 ms, because requests for moved keys wait until the peers' placements match.
             var elapsed: Int64 = 0
             await writes.gate.whileClosed {
                 let startedAt = ClusterClock.monotonicNanoseconds
@@ -125,8 +125,8 @@ package final class PlacementUpdater: Sendable {
         }
     }
 
-    /// Notifies waiting operations when this peer has joined, meaning that discovery is done and the placement includes all peers found.
-    /// An observer counts as joined only while it knows a peer that holds slots, so on an observer this method runs until it is cancelled.
+    /// Notifies waiting operations when this peer has joined. A peer has joined when discovery is done and the placement includes every
+    /// discovered peer. An observer is joined only while it knows a member, so on an observer this method runs until it is cancelled.
     package func followDiscovery(_ transport: PeerTransport) async {
         guard cluster.isObserver else {
             let hasJoined = await cluster.changes.wait {

@@ -1,8 +1,8 @@
 /// Sends the requests of the ``ReplicaMachine`` to other peers, and applies their responses.
 extension Replicator {
     package static let requestTimeout = RequestTimeout(.seconds(2))
-    /// The timeout for slot reports, transfer batches and seals. Takeovers and voters cannot proceed without these requests, so the timeout
-    /// is long. With a short one, an overloaded member would spend all its time on requests that have already timed out.
+    /// The timeout for slot reports, transfer batches and seals. It is long, because takeovers and voters cannot proceed without these
+    /// requests. With a short timeout, an overloaded member would spend all its time on requests that have already timed out.
     package static let transferTimeout = RequestTimeout(.seconds(10))
     /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
     private static let fetchesMax = 5
@@ -53,15 +53,15 @@ extension Replicator {
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         var modes: [Slot: BatchMode] = [:]
         let applied = state.withLock { state -> TransferBatchResult? in
-            // The routing table determines which caches this peer replicates, but it gets each placement slightly later than the machine.
-            // So check that the table has caught up.
+            // The routing table receives a new placement slightly later than the machine does. Check that the table has caught up, because
+            // it determines which caches this peer replicates.
             guard cluster.routing.digest == placement else { return nil }
             modes = state.machine.batchModes(of: call)
             return batch.withUnsafeReadableBytes { slotExchange.apply($0, request: pull, modes: modes) }
         }
         guard let applied else { return .placementMismatch }
         let (result, isComplete) = await finish(applied, from: other)
-        // A merge changes values without changing their owner, so nothing else would invalidate the near caches.
+        // Invalidate near-cache entries for merged slots. Nothing else would, because a merge changes values but not their owner.
         for slot in pull.slots where modes[slot]?.isDiverged == true { coherence.repaired(slot) }
         return isComplete ? .pulled(slots: result.slots, next: result.next, bytes: result.bytes) : .none
     }
@@ -77,7 +77,7 @@ extension Replicator {
         return (result, isComplete)
     }
 
-    /// Fetches a value that was too large for a transfer batch. If that fails, any older local value is dropped because it is outdated.
+    /// Fetches a value that was too large for a transfer batch. If the fetch fails, this drops any older value from the local store.
     /// - Returns: The number of bytes fetched, or `nil` if the other peer did not respond.
     private func fetch(_ deferred: TransferBatchResult.Deferred, from other: PeerID) async -> Int? {
         let (key, stamp, version) = (deferred.key, deferred.stamp, deferred.version)
@@ -108,8 +108,8 @@ extension Replicator {
     }
 
     /// Runs an anti-entropy comparison. `body` must skip the slots for which `isComparable` returns `false`.
-    /// - Returns: `nil` if the comparison must be repeated because `body` skipped a slot on which this peer votes. A transfer normally
-    ///   repairs a skipped slot, but transfers do not cover strict caches.
+    /// - Returns: `nil` if `body` skipped a slot for which this peer is a voter. The comparison must then be repeated. Other skipped slots
+    ///   are repaired by transfers, but transfers do not include strict caches.
     func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
         let votes = caches.all.compactMap(\.votes), digest = cluster.routing.digest
         var hasSkippedVote = false
@@ -125,7 +125,7 @@ extension Replicator {
     private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Response {
         guard let summaries = comparing({ slotExchange.summaries(of: buckets, for: other, isComparable: $0) }) else { return .none }
         if summaries.isEmpty { return .differ([]) }
-        // On a stalled connection, these requests would fill the queue and leave no room for the application's calls.
+        // Skip a stalled connection. Comparison requests would fill its queue and leave no room for the application's requests.
         guard let connection = cluster.directory.connection(to: other), !connection.isStalled else { return .none }
         let message = Message(.compare, body: PayloadEncoder.compare(summaries))
         guard case .body(let body) = await cluster.call(other, message, timeout: Self.requestTimeout),

@@ -1,4 +1,4 @@
-/// Serves replication requests from other peers. They run in tasks, because waiting for the machine's lock could stall an event loop.
+/// Serves replication requests from other peers. It uses tasks, because waiting for the replicator's lock could stall an event loop.
 extension Replicator {
     func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
         let reply = message.reply, requester = reply.connection.peer
@@ -25,8 +25,8 @@ extension Replicator {
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PayloadDecoder.pull(message.body)
                 guard isTakeover else { return send(pull, reply, withExpired: withExpired) }
-                // Send only slots that ``ReplicaMachine`` holds. Other slots contain only the entries of strict caches, so the requester
-                // would wrongly conclude that the primary-backup caches are empty there.
+                // Send only the slots that ``ReplicaMachine`` holds. The store may hold other slots, but only for strict caches. If those
+                // slots were sent, the requester would conclude that they have no primary-backup entries.
                 callers.offload(reply.connection) { [self] in
                     func sendable() -> PullRequest? {
                         state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }

@@ -1,15 +1,15 @@
-/// Drives the ``ReplicaMachine``, which decides which slots of primary-backup caches this peer holds. The replicator feeds new placements
+/// Drives the ``ReplicaMachine``, which decides which slots this peer holds for primary-backup caches. The replicator feeds new placements
 /// and other peers' responses into the machine, and carries out the effects that the machine returns.
 package final class Replicator: Sendable {
     package struct State: Sendable {
         package var machine: ReplicaMachine
-        /// The slots that the store has to keep for strict caches. The `VoterDriver` maintains this, and the order does not matter.
+        /// The slots that the store has to keep for strict caches, as set by the `VoterDriver`. Iteration order is irrelevant.
         package var voterSlots: [QuorumSizes: SlotSet] = [:]
     }
 
     /// Inputs from event loops, which must not wait for the machine's lock.
     private struct Inbox {
-        /// For each replica, the slots in which it has missed a write. The order does not matter.
+        /// For each replica, the slots in which it has missed a write. Iteration order is irrelevant.
         var misses: [PeerID: SlotSet] = [:]
         var demanded = SlotSet()
         /// Calls that could not be started because too many tasks were running.
@@ -22,7 +22,7 @@ package final class Replicator: Sendable {
     let forwardedReads = Atomic(0)
     private let inbox = Lock(Inbox())
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
-    /// A flag for each slot that is 1 if the ``ReplicaMachine`` has a copy of it. The store may hold other slots for strict caches.
+    /// One flag per slot, which is 1 if the ``ReplicaMachine`` holds the slot. The store may hold other slots for strict caches.
     private let replicaFlags = SlotBytes(0)
 
     let recentReads = RecentReads()
@@ -41,14 +41,14 @@ package final class Replicator: Sendable {
         lease.onChange.withLock { $0 = { [weak self] in self?.wake() } }
     }
 
-    /// Returns the slot's availability without taking a lock. Requests also need the lease, so they use ``isServing(_:)`` instead.
+    /// Returns the slot's availability without locking. This ignores the ownership lease, so requests use ``isServing(_:)`` instead.
     package func availability(of slot: Slot) -> SlotAvailability { SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable }
 
     /// Whether this peer has a copy of the slot for its primary-backup caches. Takes no lock.
     func hasReplica(_ slot: Slot) -> Bool { replicaFlags[slot] != 0 }
 
-    /// Slot counts: `unsettled` slots await a transfer, `owed` slots are kept for a new owner, and `dirty` slots have a write that a
-    /// replica missed.
+    /// The number of slots in three states. An `unsettled` slot is waiting for a transfer. An `owed` slot is being kept for its new owner.
+    /// A `dirty` slot has a write that a replica missed.
     package var counts: (unsettled: Int, owed: Int, dirty: Int) {
         state.withLock { state in
             markMisses(&state)
@@ -64,7 +64,7 @@ package final class Replicator: Sendable {
         }
     }
 
-    /// Whether other peers still need data or notifications from this one. A leaving peer checks this often, so the scan exits early.
+    /// Whether other peers still need data or notifications from this peer. A leaving peer polls this, so it stops at the first match.
     package var isNeededByOthers: Bool { hasUnreportedMisses || state.withLock { $0.machine.hasPendingHandoffs } }
 
     // MARK: Inputs from event loops
@@ -79,7 +79,7 @@ package final class Replicator: Sendable {
         wake()
     }
 
-    /// Makes the machine handle the inbox and the lease now instead of at the next tick.
+    /// Makes the machine process the inbox and any lease changes now, instead of at the next tick.
     func wake() {
         guard !inbox.withLock({ exchange(&$0.isWakeUpScheduled, with: true) }) else { return }
         cluster.tasks.start { self.tick() }
@@ -93,7 +93,7 @@ package final class Replicator: Sendable {
 
     // MARK: Inputs
 
-    /// Handles an input. Its effects on the store and on availability have been carried out when this returns.
+    /// Handles an input. By the time this returns, the store and the slots' availability have been updated.
     package func handle(_ input: ReplicaMachine.Input) { send(decide(input)) }
 
     /// Like ``handle(_:)``, but returns the effects for the caller to pass to ``send(_:)``.
@@ -183,7 +183,7 @@ package final class Replicator: Sendable {
         }
     }
 
-    /// Discards a slot's entries for the selected caches, and frees the slot if neither primary-backup nor strict caches still need it.
+    /// Discards the selected caches' entries from a slot. If no primary-backup or strict cache needs the slot, frees the whole slot.
     package func discard(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
         guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else { return store.release(slot) }
         let droppedCaches = Set(caches.all.filter(shouldDrop).map(\.index))  // Used only for lookups.
@@ -206,13 +206,13 @@ package final class Replicator: Sendable {
 
     func access(to hash: UInt64) -> SlotAccess { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.isHeld) }
 
-    /// Whether this peer owns the key's slot, has all of it, and holds its lease.
+    /// Whether this peer owns the key's slot, has all of the slot's data, and holds the ownership lease.
     package func isServing(_ hash: UInt64) -> Bool { access(to: hash).isServing }
 
-    /// Like ``isServing(_:)``, with the shorter lease that applies to writes.
+    /// Like ``isServing(_:)``, but checks the shorter lease duration that applies to writes.
     func acceptsWrites(_ hash: UInt64) -> Bool { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing }
 
-    /// Like ``isServing(_:)``. If this peer is still taking over the slot, it also prioritizes that slot, so that a retry can succeed.
+    /// Like ``isServing(_:)``. If this peer is still taking over the slot, this prioritizes its transfer, so that a retry can succeed.
     package func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
         let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
         if admission == .takingOver { prioritize(Slot(hash: hash)) }

@@ -18,9 +18,9 @@ package struct CacheRequest {
     /// Responds with the stored value. Returns `false` without responding if there is no value or `isStillValid` returns `false`.
     /// - Parameters:
     ///   - usesNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
-    ///   - onlyIfSmall: Whether to treat a value that would be sent in chunks as missing.
+    ///   - onlyIfSmall: Whether to ignore a value that is large enough to be sent in chunks.
     ///   - refreshes: Whether to refresh the value if it is due.
-    ///   - missStatus: A large value is copied later. This status is sent if the value is gone by then, or if `isStillValid` fails then.
+    ///   - missStatus: The status to send if a large value is gone or invalid by the time it is copied, which happens after this returns.
     package func respondWithStoredValue(
         usesNear: Bool = false, orExpired: Bool = false, onlyIfSmall: Bool = false, refreshes: Bool = false,
         else missStatus: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
@@ -47,12 +47,12 @@ package struct CacheRequest {
         return true
     }
 
-    /// Responds with a miss and the key's latest known stamp. Rejects the request if this peer has released the slot and lost that stamp.
+    /// Responds with a miss and the key's latest known stamp. Rejects the request if that stamp is lost because the slot was released.
     package func respondWithMiss() {
         reply.send(cache.keyHolder.hasSlot(hash) ? .absent(known: cache.latestKnownStamp(view)) : .rejected(.notHolder))
     }
 
-    /// If the request reads or writes a key that a transaction has locked, queues it behind the lock and returns true.
+    /// Queues the request and returns `true` if a transaction has locked a key that the request reads or writes.
     func deferIfLocked(then serve: @escaping @Sendable (CacheRequest) -> Void) -> Bool {
         let queue = cache.updateQueue
         guard queue.hasLocks else { return false }
@@ -99,7 +99,6 @@ extension UntypedCache {
         }
     }
 
-    /// Answers with the result of a load.
     package func respond(_ reply: Reply, with result: LoadResult, nearNumber: UInt64 = 0, miss: WireMiss? = nil) {
         switch result {
         case .value(let loaded) where loaded.bytes.readableBytes <= reply.connection.limits.valueBytesMax:

@@ -1,8 +1,8 @@
-/// Tracks the work that this peer does on behalf of each connection: tasks, waits for loads, and load leases.
+/// Tracks the work that this peer does for each connection. This includes running tasks, requests that wait for loads, and load leases.
 ///
 /// It bounds that work, and releases it when a caller cancels its request or disconnects.
 package final class RemoteCallers: Sendable {
-    /// The maximum number of requests per connection that wait in a task, for example for acknowledgements.
+    /// The maximum number of tasks per connection that serve waiting requests, such as writes that wait for acknowledgements.
     private static let tasksPerPeerMax = 4096
 
     /// The maximum number of keys per connection that wait for loads.
@@ -31,8 +31,8 @@ package final class RemoteCallers: Sendable {
         var offloadedCount = 0
         var waiterCount = 0
         var leases: [LeaseID: Lease] = [:]
-        /// The loads that the caller is waiting for, by request ID and then by ticket. A request gets one ticket for each wait, and
-        /// cancelling the request releases all of its tickets.
+        /// The loads that the caller is waiting for, indexed by request ID and then by ticket. A request gets a new ticket each time it
+        /// waits for a load. Cancelling the request releases all of its tickets.
         var loads: [UInt64: [UInt64: Load]] = [:]
         var lastTicket: UInt64 = 0
 
@@ -50,15 +50,15 @@ package final class RemoteCallers: Sendable {
             if loads[request]?.isEmpty == true { loads[request] = nil }
         }
     }
-    /// The work of each connection. The key is the object's identity, because connection IDs are reused after a change of peer ID.
+    /// The work of each connection. The key is the connection object, because connection IDs are reused when the peer's ID changes.
     private let callers = Lock<[ObjectIdentifier: Caller]>([:])
-    /// The name hashes of the unknown or incompatible caches for which a warning has been logged.
+    /// The caches that have already caused a warning because they are unknown or incompatible. Each is stored as a hash of its name.
     private let warnedCaches = Lock<Set<UInt64>>([])
     private static let maxWarnedCaches = 64
 
     private let cluster: Cluster
     private let caches: CacheRegistry
-    /// Runs the `getMany` requests that wait for loads. They have their own task limit, so that many of them cannot hold up writes.
+    /// Runs the `getMany` requests that wait for loads. They have a separate task limit, so that they cannot use up the tasks for writes.
     let batchTasks = TaskOwner(countMax: 16_384)
 
     init(cluster: Cluster, caches: CacheRegistry) { (self.cluster, self.caches) = (cluster, caches) }
@@ -95,7 +95,7 @@ package final class RemoteCallers: Sendable {
         abandon(leases)
     }
 
-    /// Starts tracking a connection. Only this method creates entries, so a request that resumes after ``closed(_:)`` cannot leak one.
+    /// Starts tracking a connection. No other method adds to `callers`, so a request that runs after ``closed(_:)`` cannot leak an entry.
     func opened(_ connection: PeerConnection) {
         callers.withLock { if $0[ObjectIdentifier(connection)] == nil { $0[ObjectIdentifier(connection)] = Caller() } }
     }
@@ -137,13 +137,13 @@ package final class RemoteCallers: Sendable {
         if !isRegistered { cache.loads.abandon(waiter, releasesLease: false) }
     }
 
-    /// Registers a request whose loads will run in a task, and returns its ticket, or `nil` if too many keys are waiting. Call this on the
-    /// connection's event loop, because the request may be cancelled before its first load begins.
+    /// Registers a request whose loads will run in a task. Returns a ticket, or `nil` if too many keys are waiting. Call this on the
+    /// connection's event loop, before starting the task. Otherwise, a cancellation could arrive before the request is registered.
     package func addWaiter(_ cache: UntypedCache, for reply: Reply) -> UInt64? {
         callers.withLock { $0[ObjectIdentifier(reply.connection)]?.addWaiter(Load(cache: cache, waiter: 0), reply.id) ?? nil }
     }
 
-    /// Returns whether the caller has neither cancelled the request nor disconnected.
+    /// Returns whether the caller is still waiting, meaning that it has not cancelled the request or disconnected.
     package func isAwaited(_ ticket: UInt64, for reply: Reply) -> Bool {
         callers.withLock { $0[ObjectIdentifier(reply.connection)]?.loads[reply.id]?[ticket] != nil }
     }
@@ -208,8 +208,8 @@ package final class RemoteCallers: Sendable {
         return started != nil
     }
 
-    /// Offloads long-running work to a task, or runs it inline if too many tasks are running. The work is never rejected, because waiting
-    /// loads or a busy connection must not block takeover requests.
+    /// Runs long-running work in a task, or inline if too many tasks are running. The work is never rejected, because takeover requests
+    /// must be served even when the connection is busy or many loads are waiting.
     func offload(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {
         let isEntered = callers.withLock { callers in
             guard let count = callers[ObjectIdentifier(connection)]?.offloadedCount, count < Self.maxOffloadedPerPeer else { return false }

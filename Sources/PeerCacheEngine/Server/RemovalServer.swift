@@ -27,7 +27,7 @@ struct RemovalServer: Sendable {
         let latest = Stamp(clock: removals.records.map(\.clock).max() ?? 0, origin: 0)
         guard cluster.clock.accepts(latest) else { return reply.reject(.clockSkew) }
         let cache = caches[message.cache]
-        // A request without recipients was forwarded. Apply it right here, because it must take effect before the messages that follow it.
+        // A request without recipients was forwarded by another peer. Apply it synchronously, so that it precedes later messages.
         guard !removals.recipients.isEmpty else {
             if let cache { applyForwarded(removals.records, to: cache) }
             return reply.send(.ok)
@@ -43,15 +43,15 @@ struct RemovalServer: Sendable {
         if removals.records.count > Self.recordsOnEventLoopMax { callers.offload(reply.connection, apply) } else { apply() }
     }
 
-    /// Handles a `clearCache` request with tags, which is how peers of commit a5176cb remove a tag.
+    /// Handles a `clearCache` request with tags. Legacy peers, which run commit a5176cb, use this request to remove a tag.
     func removeLegacyTags(_ tags: [HashedTag], _ message: IncomingMessage, upTo stamp: Stamp, _ scope: RemovalScope) {
         let reply = message.reply
         guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
         if let cache = caches[message.cache] {
             let records = tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
             cache.removeLocally(records)
-            // A legacy request does not list its recipients, so forward it to all non-legacy peers. A request without a placement has
-            // already been forwarded, so do not forward it again.
+            // A legacy request does not list its recipients, so forward it to all non-legacy peers. If its placement is 0, the request is
+            // itself a forwarded one, and is not forwarded again.
             if scope.placement != 0 { tagForwarder.forward(records, of: cache) { !$0.record.hasLegacyTags } }
             relay(tags: tags, in: cache, upTo: stamp, scope, reply)
         } else {
@@ -67,7 +67,7 @@ struct RemovalServer: Sendable {
         cache.near.markPossiblyStale(cache: cache.index.value)
     }
 
-    /// If the caller is an observer peer, propagates its removal to other regions, because observers do not connect to other regions.
+    /// Propagates a removal to other regions if the caller is an observer peer. Observers do not connect to other regions themselves.
     private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
         guard reply.connection.role == .observer, !scope.isFromRegion else { return }
         for observer in cache.observers { observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: true) }
