@@ -1,6 +1,6 @@
 /// The time by which a call must finish, including all of its retries.
 package struct Deadline: Sendable {
-    /// The deadline of the enclosing multi-operation call, such as a batch write, or `.max` outside such a call.
+    /// The deadline that the operations of a larger call share, for example in a batch write. It is `.max` outside such a call.
     @TaskLocal private static var enclosing = Int64.max
 
     /// The deadline, in monotonic nanoseconds.
@@ -28,14 +28,14 @@ package struct Deadline: Sendable {
 
 /// The timeout of a single request. If the call has a deadline, the remaining time is computed when the request is sent.
 package struct RequestTimeout: Sendable {
-    /// The minimum timeout of a request, even just before the deadline. Without it, a write could time out at once with an unknown outcome.
+    /// The minimum timeout. Without it, a write sent just before the deadline could time out immediately, with an unknown outcome.
     private static let minimumNanoseconds: Int64 = 250_000_000
 
     /// The timeout in nanoseconds, unless the deadline comes first.
     package let nanoseconds: Int64
     /// The deadline of the call, in monotonic nanoseconds.
     package private(set) var deadline = Int64.max
-    /// An earlier deadline that applies only if nothing at all arrives from the other peer, in monotonic nanoseconds.
+    /// The monotonic time at which the request fails early if nothing at all has arrived from the other peer.
     package var silenceDeadline: Int64?
 
     package init(_ duration: Duration) {
@@ -48,7 +48,7 @@ package struct RequestTimeout: Sendable {
         self.deadline = deadline.nanoseconds
     }
 
-    /// Returns the timeout of a request that is sent at the monotonic time `now`, in nanoseconds.
+    /// Returns the timeout in nanoseconds for a request that is sent at `now`, which is a monotonic time.
     package func timeout(at now: Int64) -> Int64 { min(nanoseconds, max(deadline &- now, Self.minimumNanoseconds)) }
 
     /// Returns how long to wait if nothing at all arrives from the other peer, in nanoseconds.
@@ -59,7 +59,7 @@ package struct RequestTimeout: Sendable {
 }
 
 extension Cluster {
-    /// The time that a call without a loader may take, in nanoseconds.
+    /// The time limit in nanoseconds for a call that does not run a loader.
     package var callTimeout: Int64 { max(defaultTimeout.nanoseconds, CallerOperation.minimumTimeout) }
 
     /// Returns the deadline of an operation that begins now.
@@ -71,8 +71,8 @@ extension Cluster {
 
     /// Returns the deadline of a multi-key call that began at `start`, in monotonic nanoseconds.
     ///
-    /// Large calls get more time, because the batches for each owner are sent one after another. The call gets one timeout for every
-    /// ``WireLimits/keysMax`` keys or for every 8 MiB, whichever gives more.
+    /// Large calls get more time, because the batches for each owner are sent one after another. A call gets one `callTimeout` per
+    /// ``WireLimits/keysMax`` keys. It gets one per 8 MiB instead if that adds up to more time.
     package func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
         let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
         return start + callTimeout * Int64(extraTimeouts + 1)

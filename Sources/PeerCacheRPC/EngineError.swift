@@ -1,4 +1,4 @@
-/// The error type of the internal modules. `PeerCache` converts it to the public `PeerCacheError` before it reaches the application.
+/// The error type of the internal modules. `PeerCache` converts these errors to the public `PeerCacheError` for the application.
 package struct EngineError: CodedError, CustomStringConvertible {
     package let kind: ErrorKind
     package let message: String
@@ -33,6 +33,6 @@ package enum ErrorKind: Int, CaseIterable, Sendable {
     case loadFailed, loadTimedOut, encodingFailed, overloaded, indeterminate, quorumUnavailable, peerUnreachable
     case duplicateIdentity, shuttingDown, ambiguousKeys
 
-    /// The errors that cache operations can throw. The remaining ones are thrown only by `run()`.
+    /// The kinds of error that cache operations can throw. Only `run()` throws the other kinds.
     package static let operationErrors = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }
 }

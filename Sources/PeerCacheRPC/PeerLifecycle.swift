@@ -6,8 +6,8 @@ package final class PeerLifecycle: Sendable {
         /// The peer is not listening yet. Either `run()` has just been called, or the peer is restarting with a new ID.
         case starting
         /// The peer is listening, but is still looking for other peers. (An observer only needs to find one peer that holds slots.)
-        /// Operations wait during this phase, because other peers would not see their writes. All waiting operations time out together at
-        /// `deadline`, in monotonic nanoseconds. The deadline is one `requestTimeout` after the first operation began to wait.
+        /// Operations wait during this phase, because other peers would not see their writes. They all time out at `deadline`, a monotonic
+        /// time that is one `requestTimeout` after the first operation began to wait.
         case discovering(PeerTransport, deadline: Int64?)
         /// The peer has joined its cluster.
         case running(PeerTransport)
@@ -22,13 +22,13 @@ package final class PeerLifecycle: Sendable {
     }
 
     private let phase = Lock(Phase.idle)
-    /// Whether the phase is `running` or `alone`. Every operation checks this, so it is readable without the lock.
+    /// Whether the phase is `running` or `alone`. This is an atomic so that operations can check it without taking the lock.
     private let isOpen = Atomic(false)
     private let hasWarned = Atomic(false)
     private let hasBeenKilled = Atomic(false)
     private let isStopRequested = Atomic(false)
     private let hasRun = Atomic(false)
-    /// Wakes `run()` when a stop is requested, and `stop()` when the shutdown is complete.
+    /// Wakes `run()` when a stop is requested. It also wakes `stop()` when the shutdown is complete.
     private let stopSignal = ChangeSignal()
     private let changes: ChangeSignal
     private let startTimeout: Duration
@@ -63,8 +63,8 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    /// Whether the peer has joined its cluster, which means that its placement includes every peer that it knows of. Until then, the peer
-    /// has no data but believes that it owns every key, so its responses cannot be trusted.
+    /// Whether the peer has joined its cluster. A peer has joined when its placement includes every peer that it knows of. Before that, its
+    /// responses cannot be trusted, because it has no data but believes that it owns every key.
     package var hasJoined: Bool {
         if isOpen.load(ordering: .acquiring) { return true }
         return switch currentPhase {
@@ -132,7 +132,7 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    /// Moves to the phase that `next` returns, or keeps the current one if it returns `nil`. Returns whether a transition was made.
+    /// Moves to the phase that `next` returns. If `next` returns `nil`, the phase stays the same and the result is `false`.
     @discardableResult
     private func transition(_ next: (Phase) -> Phase?) -> Bool {
         let hasChanged = phase.withLock { phase in
@@ -191,7 +191,7 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    /// Logs a one-time warning if `run()` was never called, because web frameworks often hide the errors that operations throw.
+    /// Logs a one-time warning if `run()` was never called. Operations also throw, but web frameworks often hide those errors.
     private func warnIfIdle() {
         guard case .idle = currentPhase, !hasWarned.exchange(true, ordering: .relaxed) else { return }
         logger.warning("A cache is in use, but its peer was never run; call `run()` in a task, or add the peer to a ServiceGroup")

@@ -19,7 +19,7 @@ extension ByteStore {
     /// Estimates how the hit count would change with half and with double the memory.
     /// - Parameter memory: The current statistics of this store.
     package func missRatioEstimate(_ memory: StoreStatistics) -> MissRatioEstimate {
-        // Overhead such as partly filled pages and sketches scales with the limit. The fixed tables do not, so they are subtracted.
+        // The overhead of partly filled pages and sketches grows with the limit. `fixedBytes` does not grow that way, so it is left out.
         let overheadFraction = Double(max(0, memory.usedBytes - memory.entryBytes - fixedBytes)) / Double(max(1, memory.limit))
         // Caches with a quota are not sampled, and their size does not depend on the limit.
         let quotaBytes = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }

@@ -1,18 +1,18 @@
 package import PeerCacheCore
 
 extension ByteStore {
-    /// Makes a slot writable in O(1), with its watermarks at ``Stamp/zero``. It has no effect if the store already holds the slot.
+    /// Makes a slot writable and sets its watermarks to ``Stamp/zero``, in O(1). Does nothing if the store already holds the slot.
     package func adopt(_ slot: Slot) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.slots.adopt(slot.index) }
     }
 
-    /// Like ``adopt(_:)`` for every slot. Call this if this peer owns all slots and has no data to receive from other peers.
+    /// Adopts every slot (see ``adopt(_:)``). Call this when the peer owns all slots and has no data to receive from other peers.
     package func adoptAllSlots() {
         for number in 0..<shardCount { lockedShards[number].withLock { $0.slots.adoptAllSlots() } }
     }
 
-    /// Prepares a slot to receive entries of `caches` from another peer, in O(caches). The slot becomes writable. These caches then use
-    /// ``TransferWatermarks`` instead of the slot's watermarks, until ``endTransfer(_:where:)`` or ``release(_:where:)`` is called.
+    /// Makes a slot writable so that it can receive entries of `caches` from another peer. This takes O(caches). These caches use
+    /// ``TransferWatermarks`` instead of the slot's watermarks until you call ``endTransfer(_:where:)`` or ``release(_:where:)``.
     package func beginTransfer(_ slot: Slot, _ caches: [CacheIndex]) {
         shard(ofSlot: slot.index)?.pointee.withLock { shard in
             shard.slots.adopt(slot.index)
@@ -20,18 +20,18 @@ extension ByteStore {
         }
     }
 
-    /// Ends the transfer of the matching caches into a slot. From now on, those caches use the slot's own watermarks again.
+    /// Ends a slot's transfer for the caches that match `isSettled`. Those caches then use the slot's own watermarks again.
     package func endTransfer(_ slot: Slot, where isSettled: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.transferWatermarks.end(slot.index) { isSettled(CacheIndex($0)) } }
     }
 
-    /// Releases a slot, and removes its entries and watermarks. This takes O(entries in the slot), without releasing the shard's lock.
+    /// Releases a slot, and removes its entries and watermarks. This takes O(entries in the slot) and holds the shard's lock throughout.
     package func release(_ slot: Slot) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.releaseSlot(slot.index) }
     }
 
-    /// Removes the matching caches' entries from a slot, but keeps the slot and the other caches' entries. Watermarks are not raised,
-    /// because this peer no longer serves the removed entries. This takes O(entries in the slot), without releasing the shard's lock.
+    /// Removes the entries of the matching caches from a slot. The store keeps the slot itself. Watermarks are not raised, because this
+    /// peer no longer serves the removed entries. This takes O(entries in the slot) and holds the shard's lock throughout.
     package func release(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.discardEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
     }

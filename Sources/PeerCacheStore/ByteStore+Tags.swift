@@ -8,8 +8,8 @@ extension ByteStore {
 
     package var tagLog: TagRemovalLog { shared.tags.pointee }
 
-    /// Applies tag removals. Each record removes the values that have the record's tag, except values written after the record's clock. The
-    /// removed values are misses as soon as this method returns.
+    /// Applies tag removals. Each record holds a tag and a clock reading, and removes the values with that tag unless they were written
+    /// later. Reads miss the removed values as soon as this method returns.
     ///
     /// This normally takes constant time per record. If the log fills up faster than ``sweepRemovedTags(workMax:)`` can make room, this
     /// method first finishes the sweep on the calling thread.
@@ -28,8 +28,8 @@ extension ByteStore {
         }
     }
 
-    /// Drops all tagged values of a cache up to `clock`, in O(entries in the store). A peer falls back on this if it has missed some tag
-    /// removals, and cannot fetch them because the other peers have discarded the records.
+    /// Drops a cache's tagged values that were written at or before `clock`. This takes O(entries in the store). It is the fallback for a
+    /// peer that missed tag removals whose records the other peers have already discarded.
     package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
         if tagLog.hasDroppedAll(in: cache, through: clock) { return }
         defer { tagLog.recordDroppedAll(in: cache, through: clock) }
@@ -53,8 +53,8 @@ extension ByteStore {
 
     // MARK: Memory of the log
 
-    /// Takes one step towards making room in a full tag log. The log's current generation is doubled if it then fits in `limit / 64` bytes.
-    /// Otherwise each call sweeps one more part of the store, and the call that completes the sweep starts a new generation.
+    /// Takes one step towards making room in a full tag log. The log's current generation doubles in size, up to `limit / 64` bytes. When
+    /// it can no longer grow, each call sweeps another part of the store. The call that completes the sweep starts a new generation.
     private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
         let log = tagLog, slotCount = log.slotCount
         let slotsMax = min(Self.tagSlotsMax, shared.budget.pointee.limit / 64 / TagRemovalTable.slotBytes)
@@ -102,9 +102,8 @@ extension Shard {
 
     /// Whether an incoming value must be discarded because one of its tags has already been removed.
     ///
-    /// Discarding is avoided where possible, because it raises the bucket's eviction watermark. A higher watermark could reject other keys
-    /// that are still being transferred. So a written or transferred value is stored despite its removed tag if a later sweep is sure to
-    /// drop the value. Reads treat the value as a miss in the meantime.
+    /// Discarding a value raises the bucket's eviction watermark, which could reject other keys that are still being transferred. To avoid
+    /// that, the store accepts a written or transferred value if a later sweep is sure to drop it. Until then, reads miss the value.
     @inline(never)
     func mustDiscardForRemovedTag(_ request: WriteRequest, _ stamp: Stamp) -> Bool {
         let log = shared.tags.pointee

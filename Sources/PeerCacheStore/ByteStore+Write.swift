@@ -5,18 +5,18 @@ extension ByteStore {
     /// The maximum number of attempts to make room before a write is discarded. A few are enough, unless other writers keep taking the
     /// memory that was freed.
     private static let roundsMax = 4096
-    /// The number of initial attempts in which a writer prefers to evict from another shard, if that shard has much older values.
+    /// During this many initial attempts to make room, a writer prefers to evict from another shard that has much older values.
     private static let donorRoundsMax = 4
 
-    /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.discarded`. That happens if
-    /// the key exceeds 1,024 bytes, the value exceeds `limit / 8` bytes or has already expired, or there is no room.
+    /// Stores a value with a new stamp. If the value cannot be stored, the old value is removed and the result is `.discarded`. The
+    /// possible causes are a key over 1,024 bytes, a value over `limit / 8` bytes, a value that has already expired, and a lack of memory.
     /// - Parameters:
     ///   - tags: The value's tags, encoded as in ``ValueTags/bytes``.
     ///   - ttl: The lifetime from the stamp's time, or `nil` for no expiry. It is rounded down to 64 ms and capped at about four years.
     ///   - now: The current time on the clock that `makeStamp` uses.
     ///   - makeStamp: Receives the key's latest known stamp and returns a higher one. It is called once, under the shard's lock, unless the
     ///     result is `.notReplica`. If it returns `nil` or too low a stamp, nothing is written, but other entries may have been evicted.
-    /// - Returns: The result and the new stamp, which is ``Stamp/zero`` for `.notReplica` and `.aborted`.
+    /// - Returns: The result and the new stamp. The stamp is ``Stamp/zero`` if the result is `.notReplica` or `.aborted`.
     package func set(
         _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), ttl: Duration?, now: Tick,
         makeStamp: (Stamp) -> Stamp?

@@ -7,15 +7,16 @@ internal import Synchronization
 
 /// Stores the entries that this peer owns or replicates, as bytes, within one memory limit (StoreLayout.md, "Rules of the byte store").
 ///
-/// Each shard covers a contiguous range of slots and has its own lock. The store is deterministic, because it reads no clock and uses no
-/// randomness. A writer holds one shard's lock at a time, for at most a few hundred entries, and no method suspends. Reads of short values
-/// take no lock and do not allocate. Closures that run under a shard's lock, such as `makeStamp`, must be short and not call the store.
+/// Each shard covers a contiguous range of slots and has its own lock. A writer holds only one of these locks at a time, and releases it
+/// after processing at most a few hundred entries. Closures that run under the lock, such as `makeStamp`, must be short and must not call
+/// the store. Reads of short values take no lock and do not allocate. No method suspends.
 ///
-/// No input from a peer or user can cause a trap. That includes unknown caches, unknown slots, and oversized keys, values, stamps or TTLs.
+/// The store is deterministic, because it reads no clock and uses no randomness. No input from a peer or user can cause a trap. That
+/// includes unknown caches, unknown slots, and oversized keys, values, stamps or TTLs.
 package final class ByteStore: @unchecked Sendable {  // The pointers never change, and their targets are synchronized.
     package static let limitMin = 1 << 20
     private static let shardsMax = 256
-    /// The assumed entry size for sizing the eviction policy's tables. It is deliberately high, so that the tables start small and grow.
+    /// The eviction policy sizes its tables for entries of this size. The estimate is deliberately high, so that the tables start small.
     private static let bytesPerEntryExpected = 2048
 
     let shardCount: Int
@@ -122,7 +123,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     /// does not affect the eviction order.
     package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.storedEntry(id, $1)?.info } }
 
-    /// Returns the stamp that a new write of the key must exceed. This is normally the stamp of the key's entry, but it is higher if one of
-    /// the value's tags was removed. If the key has no entry, it is the bucket's or the cache's watermark, whichever is higher.
+    /// Returns the stamp that a new write of the key must exceed. This is normally the entry's stamp. The result is higher if one of the
+    /// value's tags was removed. For a key without an entry, the result is the higher of the bucket's watermark and the cache's watermark.
     package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.latestKnownStamp(id, $1) } }
 }

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// The state of one cache that all shards share: its settings, and its *watermark*, the stamp up to which the cache has been cleared.
+/// A cache's settings and *watermark*, shared by all shards. The watermark is the stamp up to which the cache has been cleared.
 struct CacheState: ~Copyable {
     /// The clock part of the watermark's stamp. It decreases only if the peer's clock moves backwards. The stamp's origin part does not fit
     /// into this word, so it is kept under the table's lock. The origin is only needed to compare two stamps whose clocks are equal.
@@ -49,8 +49,8 @@ struct CacheCounts: ~Copyable {
     }
 }
 
-/// The registry of a store's caches, by index and by name. Each page of the table covers 16 caches. It holds each cache's ``CacheState``,
-/// followed by the usage counters. Each shard's counters are in separate cache lines. Pages never move, so reading a state takes no lock.
+/// The registry of a store's caches, by index and by name. Each page of the table holds the ``CacheState`` of 16 caches, followed by their
+/// usage counters. Counters of different shards never share a CPU cache line. Pages never move, so reading a state takes no lock.
 struct CacheTable: ~Copyable {
     static let cachesMax = 4096
     static let nameBytesMax = 128
@@ -97,7 +97,7 @@ struct CacheTable: ~Copyable {
         return page
     }
 
-    /// Returns the bytes charged for a cache's name. They cover the text and the name's elements in `names` and `indices`.
+    /// Returns the bytes charged for a cache's name. The charge covers the string and its entries in `names` and `indices`.
     static func nameCharge(_ name: String) -> Int { MallocSize.charge(name.utf8.count + 32) + 128 }
 
     @inline(__always)

@@ -1,10 +1,10 @@
 package import PeerCacheCore
 
-/// For each primary-backup cache, the highest stamp that one shard has dropped from that cache (`Protocol.md, "Isolation of caches"`).
+/// Records the highest stamp that a shard has dropped from each primary-backup cache (`Protocol.md, "Isolation of caches"`).
 ///
-/// All caches share a bucket's eviction watermark, because 131,072 watermarks per cache would take too much memory. On its own, the shared
-/// watermark would let an expiry in one cache reject other caches' entries. So the store rejects an entry only if it is older than both the
-/// shared watermark and the stamp recorded here for the entry's cache.
+/// All caches share a bucket's eviction watermark, because 131,072 watermarks per cache would take too much memory. But then an expiry in
+/// one cache could make the store reject entries of other caches. To prevent that, the store rejects an entry only if the entry is older
+/// than both the shared watermark and its cache's stamp in this table.
 struct CacheWatermarks: Sendable {
     /// The highest dropped stamp of each cache, by cache index. `nil` means that the cache uses only the bucket's shared watermark.
     private var stamps: [Stamp?] = []
@@ -36,7 +36,7 @@ struct CacheWatermarks: Sendable {
 
 extension ByteStore {
     /// Sets whether a cache has its own eviction watermark. Call this before the cache stores anything. Strict caches must use the shared
-    /// watermark. A voter also votes on strict caches that it has not registered, and it records those writes only in the shared watermark.
+    /// watermark, because a voter may receive writes before it has registered the cache. Only the shared watermark records those writes.
     package func setWatermarkIsolated(_ isIsolated: Bool, _ cache: CacheIndex) {
         for number in 0..<shardCount { lockedShards[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
     }

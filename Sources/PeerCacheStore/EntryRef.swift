@@ -168,7 +168,7 @@ package enum Lifetime {
         let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1000)
         let (milliseconds, overflowed) = scaled.addingReportingOverflow(attoseconds / 1_000_000_000_000_000)
         let lifetime = overflow || overflowed ? UInt64(Int64.max) : UInt64(max(0, milliseconds))
-        // This cannot overflow. The stamp's time has 48 bits and the lifetime has 63, so the sum fits in 64 bits, or 58 after the shift.
+        // The stamp's time has 48 bits and the lifetime has 63 bits, so their sum fits in a `UInt64`. The shifted sum fits in an `Int64`.
         let ticks = Int64((stamp.milliseconds + lifetime) >> 6) - Int64(stamp.milliseconds >> 6)
         let left = Int64(now.distance(to: Tick(milliseconds: stamp.milliseconds))) + ticks + Int64(staleWindow)
         guard left > 0 else { return nil }

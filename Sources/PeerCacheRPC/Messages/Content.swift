@@ -1,7 +1,7 @@
 /// The payload of a write, which replaces the key's stored entry.
 package enum Content: Sendable {
     case value(ByteBuffer, ttl: Duration?, isFill: Bool, tags: ValueTags = .empty)
-    /// A removal. In a versioned cache, `version` is the data source's version for the removal. `nil` removes a value of any version.
+    /// A removal. In a versioned cache, `version` comes from the data source. If it is `nil`, the value is removed whatever its version.
     case tombstone(version: UInt64? = nil)
     /// The loader found no value.
     case absence(ttl: Duration)
@@ -51,7 +51,7 @@ package enum UpdateAction: Sendable {
     package struct PreservedAttributes: OptionSet, Sendable {
         package let rawValue: UInt8
 
-        /// The new value keeps the stored value's expiry time, regardless of its own TTL.
+        /// The new value expires when the stored value would have expired. The new value's own TTL is ignored.
         package static let expiry = PreservedAttributes(rawValue: 1)
         package static let tags = PreservedAttributes(rawValue: 2)
 
@@ -90,7 +90,7 @@ package struct FoundValue: Sendable {
     }
 }
 
-/// An encoded key and its hash under the cache's secret. The hash determines which peers store the key.
+/// An encoded key and its hash, which is computed with the cache's secret. The hash determines which peers store the key.
 package struct HashedKey: Sendable {
     package let bytes: [UInt8]
     package let hash: UInt64

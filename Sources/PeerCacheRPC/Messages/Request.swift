@@ -1,7 +1,7 @@
 /// A typed request from one peer to another.
 ///
-/// A ``Message`` adds the cache, the key, and the content or body if the request has one. Each case names the ``Response`` that reports
-/// success. `RequestCodec.swift` maps the cases to the wire format.
+/// A request is sent in a ``Message``, which adds the cache, the key, and any content or body. The comment on each case says which
+/// ``Response`` reports success. `RequestCodec.swift` maps the cases to the wire format.
 package enum Request: Sendable {
     // MARK: Reads
 
@@ -12,12 +12,12 @@ package enum Request: Sendable {
     case getMany(usesNear: Bool)
     /// Reads a key at a replica because the owner is unresponsive. Returns `value` or `absent`.
     case getFromReplica(allowsExpired: Bool)
-    /// Reads the receiver's stored entry, even if its replica is out of sync. Returns `value` or `absent`.
+    /// Reads the receiver's stored entry, even if the receiver is out of sync. Returns `value` or `absent`.
     case fetch(allowsExpired: Bool, onlyIfSmall: Bool)
     /// Asks the owner of a key in a strict cache to reload it. There is no response.
     case refresh(above: Stamp)
-    /// Tells the owner the result of a load that the caller ran under a lease. The content is the loaded value, or the error's description
-    /// if the load failed. Returns `ok`, or a stale `value`.
+    /// Sends the owner the result of a load. The caller ran the load because the owner had granted it a lease. The content is the loaded
+    /// value, or the error's description if the load failed. Returns `ok`, or a stale `value`.
     case endLease(UInt64, replacing: Stamp, LeaseOutcome)
     /// Returns the metadata of a key as `inspected`.
     case inspect
@@ -27,8 +27,8 @@ package enum Request: Sendable {
     // MARK: Writes
 
     /// Stores the content at the key's owner, which gives the write its stamp. Returns `written` or `superseded`.
-    /// - Parameter fence: The start time of the caller's last write that got no response. That write may still arrive and overwrite newer
-    ///   data, so the owner rejects every write that began at or before this time.
+    /// - Parameter fence: The start time of the caller's last unanswered write. That write could still arrive and overwrite newer data, so
+    ///   the owner rejects every write that began at or before this time.
     case write(start: Stamp, fence: Stamp, usesNear: Bool)
     /// Writes the ``WirePairs`` of the body. Returns `writtenMany`.
     case writeMany(start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool)
@@ -54,14 +54,14 @@ package enum Request: Sendable {
     case replicate(Stamp)
     /// Tells a replica which keys have been read at the owner. The body contains the key hashes of a ``RecentReads/Notice``.
     case reportReads
-    /// Asks how far the receiver has replicated its writes. The receiver handles all earlier requests first, and then returns `clock`.
+    /// Asks up to what time the receiver has replicated its writes. The receiver handles all earlier requests first. Returns `clock`.
     case readClock
     /// Renews the sender's ``OwnershipLease``. Returns `ok`.
     case renewLease
-    /// Asks for the receiver's slot report, or tells the receiver that it has missed writes. ``PayloadEncoder`` encodes the body of this
-    /// request, and the bodies of `pull` and `compare`.
+    /// Asks for the receiver's slot report, or tells the receiver that it has missed writes. The body is encoded with ``PayloadEncoder``,
+    /// as are the bodies of `pull` and `compare`.
     case slotReport(placement: UInt64)
-    /// Requests a batch of entries. For a takeover, both peers must have the same placement, and only primary-backup caches are sent.
+    /// Requests a batch of entries. A takeover pulls only primary-backup caches, and requires both peers to have the same placement.
     case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: UInt64 = 0, placement: UInt64 = 0)
     /// Compares bucket digests, and returns the buckets that differ.
     case compare
@@ -78,27 +78,28 @@ package enum Request: Sendable {
     case quorumRead(QuorumSizes?, placement: UInt64, value: WantedValue)
     /// Stores the content at a voter. Returns `applied`.
     case quorumStore(QuorumSizes?, placement: UInt64, Stamp)
-    /// Fences a voter, so that it stops voting under its earlier placements. ``PayloadEncoder`` encodes the bodies.
+    /// Makes a voter stop voting under its earlier placements. The request and response bodies are encoded with ``PayloadEncoder``.
     case seal(placement: UInt64)
     /// Locks and reads the ``WireKeys`` of the body on behalf of a transaction. If `token` is 0, the keys are read without being locked.
     case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, quorumSizes: QuorumSizes? = nil)
     /// Releases a transaction's locks on the ``WireKeys`` of the body.
     case unlock(token: UInt64)
-    /// Checks the ``WireKeys`` of the body for conflicts. Returns `ok` if no key is locked for writing or was written after the stamp.
+    /// Checks the ``WireKeys`` of the body for conflicts, and returns `ok` if there are none. A key conflicts if it is locked for writing,
+    /// or if it was written after the stamp.
     case validate(since: Stamp)
-    /// Tells a key's owner that another region has written the key. The owner removes its value unless that value matches `digest`. If
-    /// `expected` is nonzero and is still the key's stamp, the owner stores the message's content instead. Returns `invalidated`.
+    /// Tells a key's owner that another region has written the key. If `expected` is nonzero and is still the key's stamp, the owner stores
+    /// the message's content. Otherwise, the owner removes its value, unless the value matches `digest`. Returns `invalidated`.
     case invalidateFromRegion(digest: UInt64, expected: Stamp)
     /// Drops the entries of the ``BucketSet`` in the body, because another region may have written them. Returns `ok`.
     case invalidateBuckets(placement: UInt64)
-    /// Hands off a leaving peer's dirty buckets (a ``BucketSet``), which are the buckets that still have to be invalidated in another
-    /// region. The region's name is sent in place of the cache name. Returns `ok`.
+    /// Hands off a leaving peer's dirty buckets, as a ``BucketSet``. A bucket is dirty if it still has to be invalidated in another region.
+    /// The cache name field holds that region's name. Returns `ok`.
     case handOffDirtyBuckets
 
     /// Specifies which side runs the loader if the key is missing.
     package enum Loader: Sendable { case owner, callerIfOwnerCannot, caller }
 
-    /// The outcome of a load that the caller ran. `unstored` means that the waiting readers get the result, but it is not cached.
+    /// The outcome of a load that the caller ran. With `unstored`, the waiting readers get the result, but the owner does not cache it.
     package enum LeaseOutcome: Sendable { case loaded, unstored, failed, tooLarge, abandoned }
 
     package enum WantedValue: Sendable { case none, ifSmall, always }
@@ -108,7 +109,7 @@ package enum Request: Sendable {
 package struct RemovalScope: Sendable {
     /// The receiver acknowledges the removal only if its placement has this digest. Zero accepts any placement.
     package let placement: UInt64
-    /// Whether the removal came from another region. If so, the receiver does not forward it, because its origin notifies all regions.
+    /// Whether the removal came from another region. If so, the receiver does not forward it, because that region notifies all others.
     package let isFromRegion: Bool
 
     package init(placement: UInt64 = 0, isFromRegion: Bool = false) { (self.placement, self.isFromRegion) = (placement, isFromRegion) }
@@ -118,7 +119,7 @@ package struct RemovalScope: Sendable {
 package struct Message: Sendable {
     package let request: Request
     package let cache: [UInt8]
-    /// The fingerprint of the cache's types, or zero if they are not to be checked.
+    /// The fingerprint of the cache's types. If it is zero, the receiver does not check the types.
     package let fingerprint: UInt32
     package let key: [UInt8]
     package let content: Content?

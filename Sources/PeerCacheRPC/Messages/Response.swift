@@ -8,9 +8,9 @@ package enum Response: Sendable {
     case value(FoundValue, nearNumber: UInt64 = 0, miss: WireMiss? = nil)
     /// The ``WireItems`` of a `getMany`.
     case values(ByteBuffer, nearNumber: UInt64)
-    /// The key has no value. `known` is the key's latest known stamp, which comes from its removal or eviction.
+    /// The key has no value. `known` is the key's latest known stamp, which comes from a tombstone or the eviction watermark.
     case absent(known: Stamp = .zero, miss: WireMiss? = nil)
-    /// The key is not stored and the receiver cannot load it, or the receiver does not know the cache.
+    /// The key is not stored and the receiver has no loader. This is also the response if the receiver does not know the cache.
     case noLoader(miss: WireMiss? = nil)
     /// The caller has been granted the lease, which is the right to load the key. It must run its loader and then send `endLease`.
     case load(lease: UInt64, replacing: FoundValue?, miss: WireMiss?)
@@ -21,12 +21,12 @@ package enum Response: Sendable {
     case superseded(Stamp)
     /// The result of a `writeMany`. `skipped` has one byte per key, which is 1 if the caller must write that key separately.
     case writtenMany(skipped: ByteBuffer, firstStamp: Stamp)
-    /// The result of storing a write at a replica or voter. The sender has already given the write its stamp.
+    /// The result of storing a write at a replica or voter. Such a write arrives with its stamp already assigned.
     case applied(ResponseStatus, Stamp = .zero)
     /// The responding peer has replicated all of its writes up to this clock reading.
     case clock(replicatedThrough: UInt64)
     case vote(QuorumRead.Response)
-    /// - Parameter mayConflict: Whether the key may also have been written in the receiver's region.
+    /// - Parameter mayConflict: Whether the responding peer's region may also have written the key.
     case invalidated(known: Stamp, mayConflict: Bool)
     /// The responding peer's `Everywhere` value. The bytes are included only if this value is newer than the requester's.
     case everywhere(ByteBuffer, Stamp, schema: UInt64)
@@ -35,7 +35,7 @@ package enum Response: Sendable {
     case notOwner(placement: UInt64)
     case loadFailed(String = "")
     case timedOut(String = "")
-    /// The request was not carried out, for a reason that has no case of its own.
+    /// The receiver did not carry out the request. This case covers all reasons that have no case of their own.
     case rejected(ResponseStatus)
     /// No response has arrived. This case is never sent.
     case unanswered(PeerCallError)
@@ -81,8 +81,8 @@ package struct VersionedValue: Sendable {
         (self.found, self.latestKnownStamp, self.updateLock) = (found, latestKnownStamp, updateLock)
     }
 
-    /// The expected stamp of a locked write that replaces the key's value, whatever that value is. The owner accepts such a write only
-    /// while the caller holds the lock. Without the lock, the owner compares stamps and rejects the write, because no key has this stamp.
+    /// The stamp that a caller passes as `expected` to overwrite a key while it holds the key's lock. If the caller has lost the lock, the
+    /// owner compares stamps as usual. The write is then rejected, because no key ever has this stamp.
     package static let overwriteStamp = Stamp(clock: .max, origin: .max)
 
     /// Whether the write replaces the key's value regardless of what it was. Such a write is propagated to other regions, like a `set`.
