@@ -14,7 +14,7 @@ extension TestCluster {
     /// Stops a peer gracefully, as a deploy does, so that it hands off its keys first.
     public func stop(_ peer: CachePeer) async throws { try await remove(peer) { await $0.stop() } }
 
-    /// Kills a peer as `kill -9` does. Its connections break, and values that only it stored are lost.
+    /// Kills a peer as `kill -9` does. The peer's connections break, and any value that no other peer stores is lost.
     public func kill(_ peer: CachePeer) async throws { try await remove(peer) { await $0.kill() } }
 
     private func remove(_ peer: CachePeer, _ end: (TestMember) async -> Void) async throws {
@@ -27,8 +27,8 @@ extension TestCluster {
         try await settle()
     }
 
-    /// Pauses a peer, to simulate a stopped process or a suspended machine. Its connections stay open but it stops responding, so the other
-    /// peers declare it dead after a few seconds. Calls through its own caches also wait.
+    /// Pauses a peer, to simulate a stopped process or a suspended machine. The peer stops responding, but its connections stay open. The
+    /// other peers declare it dead after a few seconds. Calls to the paused peer's caches wait as well.
     public func pause(_ peer: CachePeer) async throws { try await member(peer).pause() }
 
     /// Resumes a paused peer.

@@ -12,7 +12,7 @@ internal import PeerCacheTransport
 
 /// The error for an invalid call to a ``TestCluster``, or for a call that timed out.
 public struct TestClusterError: Error, Sendable, CustomStringConvertible {
-    /// A description of the invalid call, or of each peer's state after a timeout.
+    /// A description of the invalid call. After a timeout, it describes the state of each peer.
     public let description: String
 }
 
@@ -54,8 +54,8 @@ public func withTestCluster<Result: Sendable>(
 
 /// A cluster of peers in the test's process. Create one with ``withTestCluster(_:configure:prepare:_:)``.
 ///
-/// A call that changes the membership returns once all peers that can reach each other agree on the change and are ready. That takes less
-/// than a second, or a few seconds if the peers have to detect an unresponsive member.
+/// A call that changes the membership waits for the cluster to settle, as ``settle()`` does. This usually takes less than a second. It
+/// takes a few seconds if the peers have to detect an unresponsive member.
 public final class TestCluster: Sendable {
     struct State {
         var members: [TestMember] = []
@@ -163,7 +163,7 @@ public final class TestCluster: Sendable {
     /// - Throws: ``TestClusterError`` after 60 s, with the reasons why each peer is not ready.
     public func settle() async throws { try await wait(for: "the peers to converge") { state.withLock(\.self).isSettled } }
 
-    /// Waits for a condition. With real sockets it polls, because there is no single signal for the state of several peers.
+    /// Waits for a condition. Outside the simulation this method polls, because no single signal covers the state of several peers.
     func wait(for expectation: String, _ condition: () -> Bool) async throws {
         let deadline = ClusterClock.monotonicNanoseconds &+ 60_000_000_000
         while !condition() {

@@ -30,7 +30,6 @@ final class TestMember: Sendable {
         (killSignal, killContinuation) = AsyncStream.makeStream()
     }
 
-    /// Runs the peer until it stops or is killed.
     func run() async {
         let failure = await withTaskGroup(of: (any Error)?.self) { group in
             group.addTask {

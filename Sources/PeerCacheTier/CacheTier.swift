@@ -4,8 +4,8 @@ package import PeerCacheEngine
 package final class CacheTier: BackingStore {
     package let tier: Tier
     package let keyFormat: TierKeyFormat
-    /// When this peer registered the cache. If the store has no watermark for the cache, this stamp can serve as one. That is safe because
-    /// this peer has seen every later `removeAll`, and it wrote no entries earlier.
+    /// The time at which this peer registered the cache. It is a safe substitute if the store has no watermark for the cache. This peer has
+    /// seen every `removeAll` after that time, and it wrote no entries before that time.
     package let registeredAt: Stamp
 
     package init(_ tier: Tier, cache: String) {
@@ -44,9 +44,8 @@ package final class CacheTier: BackingStore {
 
     // MARK: Reads
 
-    /// Looks up a missing key in the tier, and caches a hit as if it had been loaded. The value gets the stamp of the load's lease, so that
-    /// a write or removal during the lookup wins. The value's original stamp is also unsuitable because it may be below the eviction
-    /// watermark.
+    /// Looks up a missing key in the tier, and caches a hit as if it had been loaded. The value is stored with the lease's stamp, so that a
+    /// write or removal during the lookup wins. The value's original stamp might also be rejected for being below the eviction watermark.
     package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough {
         let cache = owner.cache
         guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
@@ -60,7 +59,7 @@ package final class CacheTier: BackingStore {
             return .unknown
         }
         let now = cache.cluster.milliseconds
-        // If the record comes from an earlier cluster whose clock was ahead, shorten its TTL by the difference.
+        // The record may come from an earlier cluster whose clock was ahead of ours. Shorten the TTL by that difference.
         let skew = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
         let remaining = end.map { $0 > now + skew ? $0 - now - skew : 0 }
         let isValid =
@@ -79,7 +78,7 @@ package final class CacheTier: BackingStore {
 }
 
 extension Tier {
-    /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or may have a stale record.
+    /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or if its record may be stale.
     package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierKeyFormat) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
@@ -95,7 +94,7 @@ extension Tier {
             return nil
         }
         let storedWatermark = TierWatermark(values[1], in: expected.datasetID)
-        // Recheck the watermark at the next tick. Either the store has lost it, or other peers found an older dataset and replaced it.
+        // The store has lost the watermark, or other peers have replaced it because they found an older dataset. Check at the next tick.
         if storedWatermark == nil || storedWatermark != expected.watermark { state.withLock { $0.nextWatermarkCheck = .min } }
         guard let watermark = storedWatermark ?? (values[1] == nil ? expected.watermark : nil) else { return nil }
         guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }

@@ -62,7 +62,7 @@ package final class RedisTierStore: TierBackend {
 
     package func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
         var commands = RedisCommands()
-        // Read at most one byte more than the limit, which detects an oversized value without transferring all of it.
+        // Read at most one byte more than the limit. This is enough to detect an oversized value without transferring all of it.
         for key in keys { commands.append(Array("GETRANGE".utf8), key, [UInt8(ascii: "0")], Array("\(valueBytesMax)".utf8)) }
         return try await connected().reads.send(commands).map { reply in
             guard case .bytes(let bytes) = reply else { throw Self.serverError(reply) }
@@ -100,7 +100,7 @@ package final class RedisTierStore: TierBackend {
         let connection = try await RedisConnection.open(address, group: group, bytesMax: max(valueBytesMax + 1, 1 << 20))
         do {
             var commands = RedisCommands()
-            // `AUTH` must come first, because some servers lose its error if it follows other commands.
+            // `AUTH` must come first. Otherwise some servers do not report that it failed.
             if let password = address.password {
                 if let user = address.user { commands.append("AUTH", user, password) } else { commands.append("AUTH", password) }
             }
@@ -108,7 +108,7 @@ package final class RedisTierStore: TierBackend {
             commands.append("INFO", "server")
             commands.append("INFO", "replication")
             commands.append("SELECT", "\(address.database)")
-            // Check that the server accepts writes by deleting a key that is never used.
+            // Check that the server accepts writes. Deleting an unused key is a harmless way to test this.
             commands.append("DEL", "peercache:1:")
             commands.append("SCRIPT", "LOAD", Self.script)
             let replies = try await connection.send(commands)
@@ -149,7 +149,7 @@ package final class RedisTierStore: TierBackend {
     static let replicationIDSeparator = " master_replid:"
 
     /// Derives the dataset ID from the `run_id` and the replication ID in `INFO`. The `run_id` differs between servers and changes on
-    /// restart. The replication ID detects a server that was briefly a replica, which keeps its `run_id` but now has another server's data.
+    /// restart. The replication ID is needed because a server that was briefly a replica has another server's data but the same `run_id`.
     package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
         if mode(info) == "sentinel" { throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)") }
         // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
@@ -180,7 +180,6 @@ package final class RedisTierStore: TierBackend {
         return ServerError(description: text + advice)
     }
 
-    /// Logs that the server is full, at most once a minute.
     private func warnOfFullServer() {
         let now = ClusterClock.monotonicNanoseconds
         let shouldWarn = warnedAt.withLock { last in
@@ -196,8 +195,8 @@ package final class RedisTierStore: TierBackend {
     // MARK: Writing
 
     /// A Lua script that stores a record unless a newer one exists. It returns 1 if it stored the record, 0 if a newer one exists, and 2 if
-    /// the server is full. A full server still allows deletes, so the script then deletes the old record and writes a tombstone in its
-    /// place. Stamps are compared byte by byte, because Lua's string comparison depends on the server's locale.
+    /// the server is full. A full server still allows deletes, so in that case the script replaces the old record with a tombstone. Stamps
+    /// are compared byte by byte, because Lua's string comparison depends on the server's locale.
     private static let script = """
         local key, new, life = KEYS[1], ARGV[1], ARGV[2]
         local old = redis.call('GETRANGE', key, 1, 12)

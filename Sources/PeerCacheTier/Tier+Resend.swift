@@ -5,7 +5,7 @@ extension Tier {
     /// A resend pauses while the outbox holds more than this many changes.
     private static let waitingMax = 512
 
-    /// Resends the recent entries of slots that this peer has taken over, because their previous owner may have died before sending them.
+    /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
         let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
         let (old, outage) = state.withLock { (exchange(&$0.routing, with: routing), $0.link.outage(at: now)) }
@@ -21,7 +21,7 @@ extension Tier {
         }
     }
 
-    /// Resends all entries that this peer owns after the dataset has changed. It goes slot by slot, and lets the outbox drain in between.
+    /// Resends all of this peer's entries if the dataset has changed. The outbox is allowed to drain between one slot and the next.
     func resendAll() {
         let datasetID: String? = state.withLock { state in
             let isReady = state.link.isUp && !state.isCreatingWatermarks && !state.watermarks.isEmpty

@@ -1,16 +1,16 @@
 package import PeerCacheEngine
 
-/// Writes the caches' watermarks and the current values of changed keys to the store.
+/// Writes two things to the store: the current values of changed keys, and each cache's watermark.
 extension Tier {
     /// How long the store keeps tombstones and expired values. Their stamps are needed to reject older writes that arrive late.
     private static let tombstoneLifetime = Duration.seconds(600), expiryGracePeriod = Duration.seconds(60)
-    /// The maximum size of one write operation, unless a single value is larger.
+    /// The maximum size of one write operation. A value that is larger than this is still written.
     private static let bytesMax = 1 << 20
 
     // MARK: Watermarks
 
-    /// Ensures that each cache has a watermark in the current dataset, because the cache's entries are invalid without one. This also reads
-    /// the watermarks periodically to keep them from being evicted, because a full server evicts the least-read keys first.
+    /// Ensures that each cache has a watermark in the current dataset, because a cache's entries are invalid without a watermark. This
+    /// method also reads the watermarks periodically. A full server evicts the least-read keys first, so the reads protect the watermarks.
     package func ensureWatermarks() {
         let caches = caches.all.filter { cacheTier(of: $0) != nil }
         // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
@@ -52,9 +52,9 @@ extension Tier {
                     state.watermarks[cache.index] = nil
                     return true
                 }
-                // A watermark from another dataset only needs to be replaced, because that dataset's entries are invalid anyway. If there
-                // is no watermark at all, the store may have evicted one that recorded a `removeAll`. To keep removed entries from coming
-                // back, trust only the entries written after this peer registered the cache.
+                // A watermark from another dataset is simply replaced, because that dataset's entries are invalid anyway. If there is no
+                // watermark at all, the store may have evicted it, and it may have recorded a `removeAll`. Removed entries must not come
+                // back, so trust only the entries that were written after this peer registered the cache.
                 let watermark =
                     known
                     ?? TierWatermark(
@@ -136,8 +136,8 @@ extension Tier {
     }
 
     /// Builds the record for a changed key. If this peer has no value for the key, the record is a tombstone. The tombstone's stamp is just
-    /// below the change's stamp, so that it cannot replace a new value that the store already has. Tagged values are also written as
-    /// tombstones, because the store cannot tell whether one of their tags has been removed.
+    /// below the change's stamp, so that it cannot replace a new value that the store already has. A tagged value is also written as a
+    /// tombstone, because the store cannot tell whether one of the value's tags has been removed.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
         guard let found = cache.storedValue(change.hashedKey), found.tags.isEmpty else {
@@ -162,9 +162,9 @@ extension Tier {
         return await overwriteFutureStamps(refused)
     }
 
-    /// Handles writes that the store rejected because it has a record with a higher stamp. Usually another owner wrote that record, which
-    /// is then kept. If the record's stamp is in the future, however, the cluster has restarted with its clock set back. In that case the
-    /// write is repeated with a higher stamp.
+    /// Handles writes that the store rejected because it has a record with a higher stamp. Usually another owner wrote that record, and the
+    /// record is kept. However, a stamp in the future means that the cluster has restarted with its clock set back. In that case, the write
+    /// is repeated with a stamp above the record's.
     private func overwriteFutureStamps(_ refused: [TierWrite]) async -> Bool {
         let keys = refused.map(\.key)
         guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }

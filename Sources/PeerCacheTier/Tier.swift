@@ -18,12 +18,12 @@ package final class Tier: Plugin {
         package var datasetID = ""
         /// Whether the dataset ID changed at the last reconnect, which means that the dataset has only just come into use.
         var isNewDataset = false
-        /// Each cache's watermark, the stamp up to which its entries in the store are invalid. This peer sees every `removeAll`, so it can
-        /// write a watermark again if the store loses it.
+        /// The watermark of each cache. Entries in the store are invalid if their stamp is at or below the watermark. This peer sees every
+        /// `removeAll`, so it can restore a watermark that the store has lost.
         var watermarks: [CacheIndex: TierWatermark] = [:]
-        /// When to check next that the store still has the watermarks, in monotonic nanoseconds.
+        /// The time of the next check that the watermarks are still in the store, in monotonic nanoseconds.
         var nextWatermarkCheck = Int64.min
-        /// The ID of the dataset to which this peer has resent all of its entries, or is resending them.
+        /// The ID of the dataset for which this peer has started or completed a resend of all its entries.
         var resentDatasetID = ""
         var isResending = false
         fileprivate var calls: [UInt64: Call] = [:]
@@ -34,7 +34,7 @@ package final class Tier: Plugin {
         var isCreatingWatermarks = false
         /// The routing that `resendAfterTakeover` saw last. It is compared with the current routing to find slots that were taken over.
         package var routing: Routing?
-        /// The reason for the last failure, so that a repeated failure is not logged as a warning again.
+        /// The reason for the last failure. If the same failure repeats, it is not logged as a warning again.
         fileprivate var lastFailureReason = ""
     }
 
@@ -78,7 +78,7 @@ package final class Tier: Plugin {
     // MARK: Operations
 
     /// Runs a store operation. Returns `nil` if it fails or times out, or if the store is unreachable.
-    /// - Parameter byteCount: The number of bytes that the operation sends, which extends its timeout.
+    /// - Parameter byteCount: The number of bytes that the operation sends. Larger operations get a longer timeout.
     package func call<Output: Sendable>(
         sending byteCount: Int = 0, _ body: @escaping @Sendable (any TierBackend) async throws -> Output
     ) async -> Output? {
@@ -123,9 +123,9 @@ package final class Tier: Plugin {
 
     /// Begins the first attempt to connect, and waits for its result.
     ///
-    /// A peer calls this before it listens, so that a slow store delays only this peer's start and not the requests of other peers.
+    /// A peer calls this before it starts listening. That way, a slow store delays this peer's start but no requests from other peers.
     package func start() async {
-        // Cache calls that wait for the peer to start fail after `requestTimeout`, so spend at most half of that time on connecting.
+        // Cache calls may be waiting for the peer to start, and they fail after `requestTimeout`. Use at most half of that time here.
         let limit = min(connectTimeout, cluster.requestTimeout.nanosecondsSaturating / 2)
         tick()
         await waitUntilStarted(deadline: ClusterClock.monotonicNanoseconds + limit)
@@ -143,7 +143,7 @@ package final class Tier: Plugin {
         await linkChanges.wait(until: deadline) { !state.withLock { $0.link.isStarting } }
     }
 
-    /// Enforces timeouts, reconnects, and starts any pending work. Called every 100 ms.
+    /// Enforces timeouts, reconnects to the store if necessary, and starts any pending work. Called every 100 ms.
     package func tick() {
         let now = ClusterClock.monotonicNanoseconds
         let (hasTimedOut, shouldConnect) = state.withLock { state in

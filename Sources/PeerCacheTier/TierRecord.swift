@@ -1,7 +1,7 @@
 package import PeerCacheEngine
 
 /// The format of a record in the tier (`Tier.md, "Storage format"`). A tombstone consists of a version byte and the stamp. Other records
-/// continue with the expiry, the kind, the type fingerprint, the dataset hash and the payload. Integers are big-endian.
+/// also contain the expiry, the kind, the type fingerprint, the dataset hash and the payload, in that order. Integers are big-endian.
 package struct TierRecord: Sendable, Hashable {
     package enum Content: Sendable, Hashable {
         case removal
@@ -10,7 +10,7 @@ package struct TierRecord: Sendable, Hashable {
         ///   - typeFingerprint: The cache's `CacheTypes.fingerprint`.
         ///   - datasetHash: The ``TierRecord/fingerprint(_:)`` of the dataset ID. The value is invalid in any other dataset.
         case value([UInt8], expiresAt: UInt64?, typeFingerprint: UInt32, datasetHash: UInt64)
-        /// A cache's watermark. All entries with the record's stamp or a lower one are invalid.
+        /// A cache's watermark. An entry is invalid if its stamp is at or below this record's stamp.
         /// - Parameter datasetID: The dataset ID at the time of writing.
         case watermark(datasetID: String)
     }
@@ -62,7 +62,7 @@ package struct TierRecord: Sendable, Hashable {
             return
         }
         guard bytes.count >= Self.headerBytes else { return nil }
-        // Clamp the expiry to 48 bits, which is enough for any valid time, so that adding two times cannot overflow.
+        // Clamp the expiry to 48 bits, so that adding two times cannot overflow. Any valid time fits into 48 bits.
         let end = min(Self.number(bytes[13..<21]), 1 << 48), rest = bytes[Self.headerBytes...]
         switch bytes[21] {
         case 0:
@@ -84,15 +84,14 @@ package struct TierRecord: Sendable, Hashable {
     private static func number(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
 }
 
-/// A cache's watermark in the backing store. All entries with its stamp or a lower one are invalid.
+/// A cache's watermark in the backing store. An entry is invalid if its stamp is at or below the watermark's stamp.
 struct TierWatermark: Sendable, Hashable {
     var stamp: Stamp
     var datasetID: String
 
     init(stamp: Stamp, datasetID: String) { (self.stamp, self.datasetID) = (stamp, datasetID) }
 
-    /// Decodes the value stored under a cache's watermark key. Returns `nil` if it is missing or belongs to another dataset.
-    /// - Parameter currentID: The current dataset ID.
+    /// Decodes the value of a cache's watermark key. Returns `nil` if the watermark is missing or belongs to another dataset.
     init?(_ value: [UInt8]?, in currentID: String) {
         guard let record = value.flatMap(TierRecord.init), case .watermark(let storedID) = record.content else { return nil }
         // Peers running the previous release identify a Redis dataset by its `run_id` alone.

@@ -2,8 +2,8 @@ internal import PeerCacheCore
 
 /// Lets tasks wait for a condition that another part of the peer makes true, such as a new connection or a completed slot transfer.
 ///
-/// Code that changes such state calls ``notify()`` afterwards, and each waiting task then checks its own condition. One signal for all
-/// changes is enough, because they are rare and tasks wait only while the membership is changing.
+/// Code that changes such state calls ``notify()`` afterwards. Each waiting task then checks its own condition. One signal is enough for
+/// all kinds of change, because changes are rare and tasks wait only while the membership is changing.
 package final class ChangeSignal: Sendable {
     private struct Waiter {
         /// `nil` while the task is checking its condition.
@@ -21,7 +21,7 @@ package final class ChangeSignal: Sendable {
 
     package init() {}
 
-    /// Wakes all waiting tasks. Call it after the change is visible to other threads. O(waiting tasks), and there are rarely any.
+    /// Wakes all waiting tasks. Call this after the change is visible to other threads. O(waiting tasks), but usually no task is waiting.
     package func notify() {
         let woken = state.withLock { state in
             var woken: [UnsafeContinuation<Void, Never>] = []

@@ -13,7 +13,7 @@ internal import Darwin
 package struct TestClock: Sendable {
     /// Returns the nanoseconds by which the test has advanced the clock. The value must not decrease.
     package var advancedNanoseconds: @Sendable () -> Int64
-    /// Whether the clock moves only when the test advances it. Use this only with one peer, because peers compare their start times.
+    /// Whether the clock moves only when the test advances it. This suits only a single peer, because peers compare their start times.
     package var isFrozen: Bool
 
     package init(isFrozen: Bool, advancedNanoseconds: @escaping @Sendable () -> Int64) {
@@ -72,11 +72,11 @@ package final class ClusterClock: Sendable {
     /// Returns the current time in the unit that the stores use.
     package func tick() -> Tick { Tick(milliseconds: reading() >> 16) }
 
-    /// Returns a clock reading that is greater than both `clock` and every reading that this peer has issued before.
+    /// Returns a new clock reading. It is greater than `clock` and greater than all of this peer's earlier readings.
     package func nextReading(above clock: UInt64) -> UInt64 { time.withLock { $0.nextReading(above: clock, at: adjustedNanoseconds) } }
 
-    /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limitMilliseconds`. The limit is checked after the
-    /// reading is taken. If it were checked before, the thread could be paused in between and then return a reading beyond the limit.
+    /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limitMilliseconds`. The method checks the reading
+    /// itself. If it checked the time first, the thread could be paused after the check and then take a reading beyond the limit.
     package func nextReading(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
         let reading = nextReading(above: clock)
         return reading >> 16 > limitMilliseconds ? nil : reading
@@ -113,12 +113,12 @@ package final class ClusterClock: Sendable {
     /// The total nanoseconds for which the host has been suspended, as last observed by ``detectSuspension()``.
     package var suspendedNanoseconds: Int64 { suspended.load(ordering: .relaxed) }
 
-    /// Advances the clock by the time that the host has spent suspended, because Linux stops the monotonic clock during a suspension.
-    /// Called ten times a second. Returns whether the host was suspended since the last call.
+    /// Advances the clock by the time for which the host was suspended, because Linux stops the monotonic clock during a suspension. Called
+    /// ten times a second. Returns whether the host has been suspended after the previous call.
     package func detectSuspension() -> Bool {
         if testClock?.isFrozen == true { return false }
         let now = Self.suspendedNow, before = suspended.load(ordering: .relaxed)
-        // The two system clocks are not read atomically, so a small difference does not count as a suspension.
+        // The two system clocks are not read at the same instant, so a small difference between them does not count as a suspension.
         guard now &- before > 50_000_000, suspended.compareExchange(expected: before, desired: now, ordering: .relaxed).exchanged else {
             return false
         }
@@ -160,7 +160,7 @@ package final class ClusterClock: Sendable {
         #endif
     }
 
-    /// The time until the next tenth of a second. All periodic work runs on these boundaries, so that an idle peer wakes less often.
+    /// The time until the next 100 ms boundary. All periodic work runs on these boundaries, so that an idle peer wakes less often.
     package static var untilNextTick: Duration { .nanoseconds(100_000_000 - monotonicNanoseconds % 100_000_000) }
 
     /// The milliseconds since 1970. The wall clock can jump at any time, so do not use it for timeouts.

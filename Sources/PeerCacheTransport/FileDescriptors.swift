@@ -33,18 +33,18 @@ package enum FileDescriptors {
         return max(0, count - otherEntries)
     }
 
-    /// Whether the number of a new descriptor shows that the process is near its limit. The system assigns the lowest free number, so a
-    /// high number proves that many descriptors are open. A low number proves nothing, because it may be the only free number.
+    /// Whether the process is near its limit, judging by the number of a new descriptor. The system assigns the lowest free number, so a
+    /// high number proves that many descriptors are open. A low number proves nothing, because all higher numbers may be in use.
     static func isNearLimit(newDescriptor: CInt) -> Bool { limit.map { isNear(Int(newDescriptor), $0) } ?? false }
 
     static var isNearLimit: Bool {
         guard let limit, limit <= CInt.max else { return false }
-        // Counting is expensive in a process with many sockets, so first sample whether any high numbers are in use.
+        // Counting is expensive in a process with many sockets. First test a few high descriptor numbers to see if any are in use.
         let samples = stride(from: limit / 4 * 3, to: limit, by: max(1, limit / 64))
         guard samples.contains(where: { fcntl(CInt($0), F_GETFD) >= 0 }) else { return false }
         return countOpen().map { isNear($0, limit) } ?? false
     }
 
-    /// The last fifth of the limit is left for connections and for the application.
+    /// Returns `true` from 80 % of the limit upwards. The remaining descriptors are reserved for connections and for the application.
     private static func isNear(_ count: Int, _ limit: Int) -> Bool { count >= limit - limit / 5 }
 }

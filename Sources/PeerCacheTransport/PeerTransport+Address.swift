@@ -5,9 +5,9 @@ internal import PeerCacheMembership
 
 /// Chooses the address that this peer advertises.
 ///
-/// A peer that listens on a wildcard address advertises the local address of its route to the other peers. The first peer of a cluster has
-/// no such route yet, so it starts with a provisional address. It switches to its final address when discovery returns a reachable peer or
-/// when another peer connects.
+/// A peer that listens on a wildcard address advertises the local address that it uses to reach the other peers. The first peer of a
+/// cluster has no other peers yet, so it starts with a provisional address. It switches to its final address when discovery returns a
+/// reachable peer or when another peer connects.
 extension PeerTransport {
     /// A listener on `0.0.0.0` or `::`.
     struct WildcardListener {
@@ -17,7 +17,7 @@ extension PeerTransport {
         var hasWarnedOfIPv6 = false
     }
 
-    /// These addresses are reserved for documentation and have no route of their own, so looking them up finds the default route.
+    /// These addresses are reserved for documentation, so no specific route matches them. A route lookup finds the default route.
     private static let defaultRouteProbes = ["192.0.2.1", "2001:db8::1"].map { PeerAddress(host: $0, port: 9) }
     private static let probesPerFamily = 3
 
@@ -35,7 +35,7 @@ extension PeerTransport {
         return PeerAddress(host: await guessHost(for: listener), port: port)
     }
 
-    /// Replaces a provisional address with the local address of the route to the discovered peers.
+    /// Replaces a provisional address with the local address that the system would use to reach the discovered peers.
     func confirmAddress(discovered seeds: [PeerAddress]) async {
         guard let listener = state.withLock({ $0.provisionalListener }), !seeds.isEmpty else { return }
         if !listener.acceptsIPv6, !listener.hasWarnedOfIPv6, seeds.allSatisfy(\.host.isIPv6) {
@@ -71,7 +71,7 @@ extension PeerTransport {
         return reachable.first { !$0.isLinkLocalIPv4 } ?? reachable.first
     }
 
-    /// Returns the local IP address that the system would use to reach each destination. Only the first few per IP version are checked.
+    /// Returns the local IP addresses that the system would use to reach the destinations. Only a few destinations per IP version are used.
     private func localHosts(towards destinations: [PeerAddress], for listener: WildcardListener) async -> [String] {
         var hosts: [String] = []
         var ipv4Probes = Self.probesPerFamily, ipv6Probes = listener.acceptsIPv6 ? Self.probesPerFamily : 0
@@ -97,6 +97,6 @@ extension String {
     fileprivate var isIPv6: Bool { contains(":") }
     fileprivate var isLinkLocalIPv4: Bool { hasPrefix("169.254.") }
 
-    /// False for loopback addresses, and for link-local IPv6 addresses, which cannot be dialled without naming an interface.
+    /// False for loopback addresses. Also false for link-local IPv6 addresses, because dialling one requires an interface name.
     fileprivate var isReachableFromOtherHosts: Bool { self != "::1" && !hasPrefix("127.") && !hasPrefix("fe80:") }
 }

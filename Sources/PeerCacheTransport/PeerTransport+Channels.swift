@@ -67,7 +67,7 @@ extension PeerTransport {
     /// The limit on unsent bytes in the kernel. The default of several megabytes would delay gossip, which cannot overtake those bytes.
     private static let unsentBytesMax: ChannelOptions.Types.SocketOption.Value = 128 * 1024
 
-    /// The milliseconds after which the kernel closes a connection with unacknowledged data. The default is about 15 minutes.
+    /// How long sent data may stay unacknowledged before the kernel closes the connection. The default is about 15 minutes.
     private static let userTimeoutMilliseconds: ChannelOptions.Types.SocketOption.Value = 10_000
 
     /// Sets the socket options. If the system lacks an option, the only effect is slower gossip or later detection of a broken link.
@@ -88,7 +88,7 @@ extension PeerTransport {
         if isCutOff(from: address) { return report(id, .refused) }
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
         state.withLock { $0.hellos[id] = SentHello(bytes: handshake.hello) }
-        // `limit` applies to the TCP connect. The handshake needs two more round trips, so allow at least a second for slow links.
+        // `limit` is meant for the TCP connect, but the handshake needs two more round trips. Allow at least a second, for slow links.
         let deadline = configuration.group.any().now + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
         connect(to: address, within: limit) { channel in
             channel.eventLoop.makeCompletedFuture {
@@ -116,12 +116,12 @@ extension PeerTransport {
             .channelOption(.maxMessagesPerRead, value: 4)
             .connectTimeout(.nanoseconds(limit.nanosecondsSaturating))
             .channelInitializer(initializer)
-        // Pass an IP address directly. NIO sends every host string to the resolver, where it could queue behind slow lookups.
+        // Pass an IP address as a `SocketAddress`. NIO would send a string to the resolver, where it could wait behind slow lookups.
         let ip = try? SocketAddress(ipAddress: address.host, port: Int(address.port))
         return ip.map(bootstrap.connect(to:)) ?? bootstrap.connect(host: address.host, port: Int(address.port))
     }
 
-    /// Returns whether the error is a resource shortage that prevents new connections, and if so logs a warning at most once a minute.
+    /// Returns whether the error is a resource shortage that prevents new connections. A shortage is logged at most once a minute.
     private func warnIfShortage(_ error: any Error) -> Bool {
         guard let shortage = (error as? IOError)?.shortage else { return false }
         if shouldWarn(lastWarnedAt: \.shortageWarningAt) { configuration.logger.warning("Cannot open more connections: \(shortage)") }
@@ -134,7 +134,7 @@ extension PeerTransport {
         membership?.handle(.connection(id, evidence))
     }
 
-    /// Registers an accepted channel and returns its ID, or `nil` if there are too many or the transport has stopped.
+    /// Registers an accepted channel and returns its ID. Returns `nil` if there are too many channels or the transport has stopped.
     private func admit(_ channel: any Channel) -> ConnectionID? {
         guard let (id, displaced) = admission.begin(channel) else {
             countsState.withLock { $0.handshakesRefused += 1 }
@@ -170,7 +170,7 @@ extension PeerTransport {
     var limits: ConnectionLimits { configuration.limits }
     var usesTLS: Bool { configuration.tls != nil }
 
-    /// The hello frame to send. It has this peer's latest record, because the record's incarnation rises when a suspicion is refuted.
+    /// The hello frame to send. It contains this peer's latest record, because refuting a suspicion raises the record's incarnation.
     var localHello: WireHello {
         let (membership, hello) = state.withLock { ($0.membership, $0.hello) }
         var current = hello ?? WireHello(record: configuration.record, settings: configuration.settings)
@@ -184,7 +184,7 @@ extension PeerTransport {
         admission.allowsKeyAgreement(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds)
     }
 
-    /// Records that the listener is answering this hello, so that a dial that reached this process itself can be detected.
+    /// Records that the listener is answering this hello. ``isSelfDial(_:_:)`` uses this to detect that the process has dialled itself.
     func recordHello(_ hello: [UInt8]) {
         state.withLock { state in
             guard let entry = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
@@ -192,13 +192,13 @@ extension PeerTransport {
         }
     }
 
-    /// Whether the dial reached this process itself. Comparing IDs is not enough, because a process on a cloned machine has the same ID. So
-    /// this also checks that our own listener received the dial's hello, which contains a unique nonce.
+    /// Whether this process has dialled itself. Comparing IDs is not enough, because a process on a cloned machine has the same ID. This
+    /// method also checks that our own listener received the dial's hello, which contains a unique nonce.
     func isSelfDial(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
         peer == configuration.handshake.me && state.withLock { $0.hellos[dial]?.wasReceivedLocally ?? false }
     }
 
-    /// Counts an observer until its connection closes. Returns `false` if there are already too many.
+    /// Admits an observer, or returns `false` if there are too many. The observer counts against the limit until its connection closes.
     func admitObserver() -> Bool {
         state.withLock { state in
             guard state.observers < configuration.observersMax else { return false }
@@ -233,7 +233,7 @@ extension PeerTransport {
         if connection != nil || !GossipMachine.isInbound(id) { report(id, evidence) }
     }
 
-    /// Compares the peer's clock with the local one, and requests a restart if this peer has to adopt the other's time.
+    /// Compares the remote peer's clock with ours. Requests a restart if we have to adopt the remote peer's time.
     func compareClock(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
         let result = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
         if result == .mustRestart { clockResetsContinuation.yield() }

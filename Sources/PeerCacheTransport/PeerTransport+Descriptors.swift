@@ -2,14 +2,14 @@ internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
 
-/// Reacts before the process runs out of file descriptors, because the Swift runtime traps if it cannot open a file.
+/// Keeps the transport from using up the process's file descriptors, because the Swift runtime traps if it cannot open a file.
 ///
-/// A connection normally has a second descriptor (``DirectSocket``), which only lowers latency. Near the limit, the transport logs a
-/// warning, closes these extra descriptors and stops creating them.
+/// A connection normally has a second descriptor (``DirectSocket``), whose only purpose is to lower latency. Near the limit, the transport
+/// logs a warning, closes these extra descriptors and stops creating them.
 extension PeerTransport {
     private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
 
-    /// Checks descriptor usage every second until the transport stops, because the application and Redis clients use descriptors too.
+    /// Checks descriptor usage every second until the transport stops. The application and Redis clients can open descriptors at any time.
     func monitorDescriptors() async {
         while !Task.isCancelled, !state.withLock({ $0.isStopped }) {
             if FileDescriptors.isNearLimit { conserveDescriptors() } else { state.withLock { $0.isNearDescriptorLimit = false } }
@@ -17,7 +17,7 @@ extension PeerTransport {
         }
     }
 
-    /// Checks descriptor usage for a new connection, because many peers can connect within a second. Must run on the channel's event loop.
+    /// Checks descriptor usage when a channel opens, because many peers can connect between periodic checks. Must run on the event loop.
     func checkDescriptors(opening channel: any Channel) {
         let isNearLimit = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) {
             FileDescriptors.isNearLimit(newDescriptor: $0)
@@ -25,7 +25,7 @@ extension PeerTransport {
         if isNearLimit == true { conserveDescriptors() }
     }
 
-    /// Returns a socket for direct writes, or `nil` with TLS or near the descriptor limit. Must be called on the channel's event loop.
+    /// Returns a socket for direct writes. Returns `nil` if TLS is used or descriptors are scarce. Must run on the channel's event loop.
     func makeDirectSocket(for channel: any Channel) -> DirectSocket? {
         // Direct writes would bypass TLS.
         guard !usesTLS else { return nil }

@@ -9,7 +9,7 @@ private struct DiscoveryTimeout: Error, CustomStringConvertible {
 }
 
 extension PeerTransport {
-    /// Runs discovery on request, reloads renewed certificates and monitors file descriptors, until cancelled.
+    /// Runs the background work until it is cancelled: discovery when requested, certificate reloading and file descriptor monitoring.
     package func run() async {
         async let renewals: Void? = configuration.tls?.reloadPeriodically()
         async let descriptors: Void = monitorDescriptors()
@@ -35,7 +35,7 @@ extension PeerTransport {
                     } else {
                         found.isEmpty ? "`discovery` found no addresses" : "`discovery` did not find all addresses"
                     }
-                // Only the first of several consecutive failures is a warning.
+                // If discovery fails repeatedly, log only the first failure as a warning.
                 configuration.logger.log(level: hasFailed ? .debug : .warning, message, metadata: [LogKey.error.rawValue: "\(error)"])
                 hasFailed = true
                 await confirmAddress(discovered: found)

@@ -22,7 +22,7 @@ extension PeerTransport {
 
     func isCutOff(from address: PeerAddress) -> Bool { state.withLock { $0.cutOff.contains(address) } }
 
-    /// Closes the connection if it crosses a simulated partition. A dial that began before the partition can create such a connection.
+    /// Closes the connection if it crosses a simulated partition. This can happen if the dial began before the partition was created.
     func endIfCutOff(_ connection: PeerConnection) {
         if isCutOff(from: connection.record.address) { connection.channel.close(promise: nil) }
     }

@@ -44,7 +44,7 @@ package final class PeerTransport: Sendable {
     /// argument returns the member list after the event.
     package typealias EventHandler = @Sendable (MembershipEvent, _ view: () -> MembershipView?) -> Void
 
-    /// Receives the outcome of each dial and connection as it is reported to the membership protocol. Used by tests.
+    /// Receives the same dial and connection outcomes as the membership protocol. Used by tests.
     package typealias OutcomeHandler = @Sendable (ConnectionID, GossipMachine.ConnectionOutcome) -> Void
 
     struct State {
@@ -52,10 +52,10 @@ package final class PeerTransport: Sendable {
         var listener: (any Channel)?
         var channels: [ObjectIdentifier: any Channel] = [:]
         var hello: WireHello?
-        /// The hellos of the dials in flight.
+        /// The hello that each pending dial has sent.
         var hellos: [ConnectionID: SentHello] = [:]
         var observers = 0
-        /// When the last warning about being unable to open connections was logged, in monotonic nanoseconds.
+        /// The time of the last warning that no more connections can be opened, in monotonic nanoseconds.
         var shortageWarningAt: Int64?
         /// When the last warning about the file descriptor limit was logged, in monotonic nanoseconds.
         var descriptorWarningAt: Int64?
@@ -96,10 +96,10 @@ package final class PeerTransport: Sendable {
     /// The current member list, or `nil` before ``start()``.
     package var view: MembershipView? { membership?.view }
 
-    /// The local health score, from 0 (healthy) to 7. It rises when this peer misses responses, and a higher score extends timeouts.
+    /// The local health score, from 0 (healthy) to 7. It rises when expected responses do not arrive. A higher score extends timeouts.
     package var healthScore: Int { membership?.healthScore ?? 0 }
 
-    /// Why this peer cannot yet assume that it is alone. `nil` if it knows other members or has established that there are none.
+    /// The reason why this peer cannot yet assume that it is alone. `nil` if it has found other members or is sure that there are none.
     package var bootstrapStatus: BootstrapStatus? { configuration.discovery == nil ? nil : membership?.bootstrapStatus }
 
     /// Whether this peer is still searching for its cluster.
@@ -113,7 +113,7 @@ package final class PeerTransport: Sendable {
     package func start() async throws -> PeerAddress {
         guard await configuration.group.next().perform({}) else { throw EventLoopShutDownError() }
         let listener = isObserver ? nil : try await bind()
-        // The wire format requires an address, but an observer's is never used.
+        // An observer's address is never used, but the wire format requires one.
         var address = PeerAddress(host: configuration.bind.host, port: 1)
         if let listener { address = await advertisedAddress(listeningAt: listener.localAddress) }
         var record = configuration.record
@@ -131,14 +131,14 @@ package final class PeerTransport: Sendable {
             state.listener = listener
             state.hello = WireHello(record: record, settings: configuration.settings)
         }
-        // Accept connections only now that the membership exists.
+        // Start accepting connections. This had to wait until the membership driver existed.
         try await listener?.setOption(.autoRead, value: true).get()
         // Wait for the join, so that `isSearching` is accurate once this method returns.
         await membership.join()
         return address
     }
 
-    /// Announces that this peer is leaving. Other peers remove it from the placement, but it keeps responding.
+    /// Announces that this peer is leaving. Other peers remove it from the placement, but this peer keeps responding to requests.
     package func leave() { membership?.handle(.command(.leave)) }
 
     /// Sends goodbyes and closes the listener and all connections. Requests in flight fail with `.closed`.
@@ -167,7 +167,7 @@ package final class PeerTransport: Sendable {
 
     var isObserver: Bool { configuration.handshake.role == .observer }
 
-    /// Dials a member for a waiting request. Only observers need this, because members stay connected to each other.
+    /// Dials a member because a request is waiting for it. Only observers need this, because members stay connected to each other.
     package func connect(to peer: PeerID) { if isObserver { membership?.handle(.command(.connect(to: peer))) } }
 
     /// Syncs member lists with a peer, typically because the two disagree about a key's placement.

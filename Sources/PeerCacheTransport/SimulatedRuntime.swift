@@ -14,7 +14,7 @@ package protocol SimulatedRuntime: AnyObject, Sendable {
     var monotonicNanoseconds: Int64 { get }
     var wallNanoseconds: Int64 { get }
     func sleep(for duration: Duration) async throws
-    /// Suspends until the simulation has run other work, after which a condition may have changed.
+    /// Suspends until the simulation has run other work. The caller can then check again whether its condition holds.
     func waitForProgress() async throws
     func execute(_ work: @escaping @Sendable () -> Void)
     func makeEventLoop() -> any SimulatedEventLoop
@@ -27,7 +27,7 @@ package protocol SimulatedEventLoop: EventLoop {
     /// Returns a listener that accepts connections once its `autoRead` option is set.
     func listen(at address: PeerAddress, childInitializer: @escaping ChannelInitializer) throws -> any Channel
     func connect(to address: PeerAddress, initializer: @escaping ChannelInitializer) -> EventLoopFuture<any Channel>
-    /// A paused event loop queues its work, like that of a stopped process.
+    /// Pauses or resumes the event loop. A paused loop queues its work without running it, which simulates a stopped process.
     func setPaused(_ isPaused: Bool)
 }
 

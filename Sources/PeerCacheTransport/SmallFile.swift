@@ -8,7 +8,7 @@ internal import Darwin
 
 /// Reads small configuration files, such as certificates.
 package enum SmallFile {
-    /// The most bytes to read. These files have only a few KiB, but a wrong path could point to a file of any size.
+    /// The maximum number of bytes to read. Configuration files are only a few KiB, but a wrong path could point to a file of any size.
     package static let bytesMax = 4 << 20
 
     /// An error that describes why a file could not be read.
@@ -30,8 +30,8 @@ package enum SmallFile {
         return bytes
     }
 
-    /// Returns a text file as UTF-8. Windows PowerShell writes UTF-16, so a file that starts with a UTF-16 byte-order mark is converted and
-    /// the mark is removed. Any other file is returned unchanged.
+    /// Returns a text file as UTF-8. Windows PowerShell writes UTF-16, so a file that starts with a UTF-16 byte-order mark is converted.
+    /// The result omits that mark. Any other file is returned unchanged.
     package static func readText(_ path: String) throws(ReadError) -> [UInt8] {
         let bytes = try read(path), isLittleEndian = bytes.starts(with: [0xFF, 0xFE])
         guard isLittleEndian || bytes.starts(with: [0xFE, 0xFF]) else { return bytes }

@@ -6,8 +6,8 @@ internal import Tracing
 
 /// Owns tasks that start outside a task group, such as on event loops. When the peer stops, they are cancelled and no more can start.
 ///
-/// A task may serve many callers, so it inherits only the priority and the tracing context, and no other task-local values. Otherwise a
-/// loader could, for example, see the tenant of whichever request came first, and store its value under that tenant.
+/// A task inherits the priority and the tracing context. It inherits no other task-local values, because it may serve many callers.
+/// Otherwise a loader could, for example, see the tenant of the first request and store the value for that tenant.
 package final class TaskOwner: Sendable {
     private struct State {
         var tasks: [UInt64: Task<Void, Never>] = [:]
@@ -31,7 +31,7 @@ package final class TaskOwner: Sendable {
             guard !state.isStopped, state.tasks.count < countMax else { return nil }
             state.lastID += 1
             let id = state.lastID
-            // The task takes the lock to remove itself, so it cannot finish before it has been added.
+            // The task needs this lock to remove itself from `tasks`, so the removal cannot happen before the insertion.
             state.tasks[id] = Task.detached(executorPreference: executor, priority: Task.currentPriority) {
                 #if Tracing
                 await InstrumentationContext.withValue(context) { await body() }

@@ -27,7 +27,7 @@ package struct TransportConfiguration: Sendable {
     package var discovery: DiscoverySource?
     /// The names of regions that run their own clusters. Peers from these regions must not join this cluster.
     package var otherRegions: Set<String> = []
-    /// The timeout for discovery, after which it is cancelled and retried later.
+    /// The timeout for discovery. If discovery takes longer, it is cancelled and retried later.
     package var discoveryTimeout: Duration = .seconds(10)
     package var limits = ConnectionLimits()
     /// The maximum number of connections from observers, which are clients that store no data. Further connections are refused.
@@ -55,20 +55,20 @@ package struct ConnectionLimits: Sendable {
     /// The maximum bytes in the send queue, not counting large values. Above this limit, requests fail with `overloaded`. If the queue
     /// grows to twice the limit, the connection is closed.
     package var outboundBytesMax = 16 * 1024 * 1024
-    /// The maximum bytes of large values being sent at a time. Further values wait.
+    /// The maximum total size of the large values that are being sent at the same time. Further values wait.
     package var largeBytesMax = 16 * 1024 * 1024
     /// A connection that could not send anything for this long is closed.
     package var writeTimeout: Duration = .seconds(5)
     /// How long a connection may stay open after sending its closing message, the goodbye. This gives the peer time to read the remaining
     /// data and close its own end.
     package var goodbyeTimeout: Duration = .seconds(2)
-    /// A peer that sends nothing for this long counts as unresponsive, and requests that have waited this long for it fail. The connection
-    /// sends the peer a liveness probe before half of this time has passed.
+    /// A peer that sends nothing for this long counts as unresponsive. Each request to that peer then fails after it has waited this long.
+    /// The connection sends a liveness probe before half of this time has passed.
     package var unresponsiveTimeout: Duration = .milliseconds(Int64(WireLimits.unresponsiveMilliseconds))
     /// The maximum number of chunked requests being assembled at a time.
     package var assembliesMax = 256
-    /// The maximum bytes of chunked values being assembled at a time. It must be at least ``largeBytesMax`` + ``valueBytesMax``. Otherwise
-    /// the receiver could reject values from a sender that is within its own limits.
+    /// The maximum total size of the chunked values that are being assembled. It must be at least ``largeBytesMax`` + ``valueBytesMax``.
+    /// Otherwise the receiver could reject values from a sender that is within its own limits.
     package var assemblyBytesMax = 64 * 1024 * 1024
     package var assemblyTimeout: Duration = .seconds(10)
     /// The maximum size of a value. Larger values are rejected.
@@ -77,7 +77,7 @@ package struct ConnectionLimits: Sendable {
     package init() {}
 }
 
-/// A transport's counters, for metrics. All are totals since it started.
+/// A transport's counters, for metrics. They are cumulative over the transport's lifetime.
 package struct TransportCounts: Sendable, Hashable {
     package var framesRefused: UInt64 = 0
     package var handshakesRefused: UInt64 = 0

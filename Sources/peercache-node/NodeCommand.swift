@@ -119,17 +119,17 @@ struct NodeCommand: AsyncParsableCommand {
     @Option(help: .init("trace, debug, info, notice, warning, error or critical. Default: info.", valueName: "level"))
     var logLevel: [String] = []
 
-    /// Collects unexpected arguments. Otherwise the argument parser would print them in its error message, and one may be a password.
+    /// Collects unexpected arguments, which may include a password. Otherwise the argument parser would print them in its error message.
     @Argument(help: .private)
     var strayArguments: [String] = []
 
-    /// The options that may be repeated, in which case their values are joined into one list.
+    /// The options that may be repeated. The values of a repeated option are joined into one list.
     private static let cumulativeOptions = ["peers", "otherRegion"]
 
-    /// The values of each option, listed by property name, which is also the name of the setting.
+    /// The name and the values of each option. An option's property has the same name as its setting.
     var optionValues: [(name: String, values: [String])] {
         Mirror(reflecting: self).children.compactMap { label, property in
-            // The label begins with the underscore of the property wrapper.
+            // Drop the underscore that Swift adds to the name of a wrapped property.
             guard let name = label?.dropFirst(), let option = property as? Option<[String]> else { return nil }
             return (String(name), option.wrappedValue)
         }
@@ -152,7 +152,7 @@ struct NodeCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        // Check this here, not in `validate()`. There it would hide the parser's error for a misspelt option that is followed by a value.
+        // In `validate()`, this check would hide the parser's error for a misspelt option, because the option's value would count as stray.
         guard strayArguments.isEmpty else {
             throw ValidationError(
                 "Unexpected argument. Separate the items of a list with commas, not spaces, and give --hide-keys no value.")
@@ -164,7 +164,7 @@ struct NodeCommand: AsyncParsableCommand {
         do { try await node.run() } catch { throw RunError(description: OptionNames.message(for: error, settings: settings)) }
     }
 
-    /// An error that ends a node whose settings were valid, for example because a port is taken.
+    /// An error that stops a node even though its settings are valid, for example because a port is in use.
     private struct RunError: Error, CustomStringConvertible {
         let description: String
     }

@@ -3,7 +3,8 @@ import Logging
 import PeerCache
 import PeerCacheRedis
 
-/// Reads the settings that only a node has. It also checks for required settings that an application could supply in code instead.
+/// Reads the settings that only a node has. It also requires some settings that the library does not, because an application can supply
+/// them in code but a node cannot.
 extension Settings {
     /// The validated configuration of the node's peer. Reading it opens no sockets.
     var peerConfiguration: CachePeerConfiguration {
@@ -46,7 +47,7 @@ extension Settings {
         return try RedisPort(peer, host: address.host, port: address.port, password: password, databases: databases)
     }
 
-    /// The names of the caches behind the databases. A single number is a count, as in the `databases` directive of Redis.
+    /// The cache name of each Redis database. A single number sets the number of databases, like the `databases` directive of Redis.
     var databaseNames: [String] {
         get throws(PeerCacheError) {
             guard let text = text("databases") else { return RedisPort.Database.standard.map(\.cache) }

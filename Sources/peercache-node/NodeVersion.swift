@@ -1,7 +1,7 @@
 #if Node
 /// The version information that `peercache-node --version` prints.
 enum NodeVersion {
-    /// Set this to the tag when making a release, and to the next version with the suffix `-dev` afterwards.
+    /// When making a release, set this to the release's tag. Afterwards, set it to the next version with the suffix `-dev`.
     static let number = "0.1.0-dev"
 
     /// The version, and the optional features of this build.

@@ -2,9 +2,9 @@
 import Logging
 import PeerCache
 
-/// Rewrites the library's messages for operators of a node, who know options and variables but not the Swift properties behind them.
+/// Rewrites the library's messages to name command-line options and environment variables. Operators do not know the Swift properties.
 enum OptionNames {
-    /// Maps the property name with which a configuration error begins to the node's setting. The first matching prefix wins.
+    /// A configuration error begins with a property name. This table maps that name to the node's setting. The first matching prefix wins.
     private static let subjects: [(prefix: String, setting: String)] = [
         ("cluster", "cluster"), ("bind.host", "bind"), ("bind", "bind"), ("advertise.host", "advertise"), ("memory", "memory"),
         ("limits.valueBytesMax", "valueMax"), ("identity.name", "name"), ("identity.zone", "zone"), ("identity.region", "region"),

@@ -2,7 +2,8 @@
 import Foundation
 import PackageDescription
 
-// Tests that need real processes, the programs that they start, and the fuzz targets. The script `run` builds and runs them.
+// This package contains the tests that need real processes, the programs that those tests start, and the fuzz targets. The script `run`
+// builds and runs them.
 
 // Enable the same traits as `Tests/run`, so that this package and the main package can share one build of the dependencies.
 var traits: Set<Package.Dependency.Trait> = ["Hummingbird", "Node", "SwiftProtobuf", "TLS", "Tracing", "Zstd"]
@@ -55,8 +56,8 @@ let package = Package(
     swiftLanguageModes: [.v6]
 )
 
-// The targets use the library's `package` declarations, so they are compiled under its package name instead of their own.
-// SwiftPM derives that name from the checkout's folder by turning it into a lowercase C identifier.
+// The targets use the library's `package` declarations, so they must be compiled with the library's package name. SwiftPM derives that name
+// by turning the name of the checkout's folder into a lowercase C identifier.
 let checkout = URL(fileURLWithPath: Context.packageDirectory).deletingLastPathComponent().deletingLastPathComponent()
 let packageName = checkout.lastPathComponent.replacingOccurrences(of: #"\.git$"#, with: "", options: .regularExpression).lowercased()
     .replacingOccurrences(of: #"^\d|\W"#, with: "_", options: .regularExpression)

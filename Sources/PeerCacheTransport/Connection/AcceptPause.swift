@@ -1,7 +1,7 @@
 package import NIOCore
 
 /// Pauses a listener for a second when the system lacks the resources to accept a connection. Otherwise NIO would retry in a busy loop,
-/// even with its `AcceptBackoffHandler`. That would slow down the application, which shares the event loop.
+/// even with its `AcceptBackoffHandler`. The retries would slow down the application, which uses the same event loop.
 package final class AcceptPause: ChannelInboundHandler {
     package typealias InboundIn = any Channel
 

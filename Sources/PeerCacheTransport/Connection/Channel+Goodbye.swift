@@ -2,8 +2,8 @@ internal import NIOCore
 internal import PeerCacheCore
 
 extension Channel {
-    /// Sends the last bytes and half-closes the channel, leaving the peer to close it fully. A full close with unread inbound bytes would
-    /// make the kernel send a reset, and the peer might miss the goodbye. Must be called on the event loop.
+    /// Sends the last bytes and half-closes the channel. The peer then closes it fully. If we closed it fully while inbound bytes were
+    /// unread, the kernel would send a reset, and the peer might miss the goodbye. Must be called on the event loop.
     func close(after last: ByteBuffer?, within limit: Duration) {
         guard let last else { return close(promise: nil) }
         let deadline = eventLoop.scheduleTask(in: .nanoseconds(limit.nanosecondsSaturating)) { self.close(promise: nil) }

@@ -1,14 +1,14 @@
 internal import DequeModule
 
-/// Limits the number of unacknowledged chunks on a `PeerConnection`, whose lock protects it. Small items queue behind chunks in the socket
-/// buffers, so the window should be just large enough to saturate the link.
+/// Limits the number of unacknowledged chunks on a `PeerConnection`. The connection's lock protects it. Small messages have to wait behind
+/// the chunks in the socket buffers, so the window should be no larger than is needed to saturate the link.
 ///
-/// The window adapts to round-trip times, as in TCP Vegas (Brakmo, O'Malley and Peterson, 1994). If every chunk in a full window has a
-/// round trip close to the recent minimum, the window grows by one chunk. A round trip 50 % above the minimum shrinks it by one chunk.
+/// The window adapts to round-trip times, as in TCP Vegas (Brakmo, O'Malley and Peterson, 1994). It grows by one chunk if all round trips
+/// in a full window are close to the recent minimum. It shrinks by one chunk if a round trip exceeds that minimum by over 50 %.
 package struct ChunkWindow: Sendable {
-    /// The maximum window of 6 MiB, which takes 50 ms at one gigabit per second.
+    /// The maximum window, in chunks. This is 6 MiB, which takes 50 ms to send at one gigabit per second.
     package static let sizeMax = 24
-    /// The number of chunks after which the shortest round trip is measured again, because the link may have changed.
+    /// The length of a period, in chunks. The shortest round trip is measured afresh in each period, because the link may change.
     private static let period = 512
 
     /// The number of chunks that may be unacknowledged at a time.
@@ -16,11 +16,11 @@ package struct ChunkWindow: Sendable {
     /// The send times of the unacknowledged chunks, in nanoseconds. Only full-size chunks are timed.
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
     private var lastAcknowledgedAt = Int64.min
-    /// The shortest round trip in the last two periods (`minRoundTrip`) and in the current period alone (`periodMinRoundTrip`).
+    /// The shortest round trips. `minRoundTrip` covers the last two periods, and `periodMinRoundTrip` covers only the current one.
     private var minRoundTrip = Int64.max, periodMinRoundTrip = Int64.max
     /// The number of chunks acknowledged in the current period.
     private var count = 0
-    /// The number of consecutive chunks that took at most 25 % longer than the fastest.
+    /// The number of consecutive chunks whose round trip was at most 25 % above the minimum.
     private var fastChunkCount = 0
 
     package init() {}

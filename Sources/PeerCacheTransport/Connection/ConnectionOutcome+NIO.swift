@@ -29,7 +29,7 @@ extension GossipMachine.ConnectionOutcome {
     private static func errno(ofConnectionError error: any Error) -> CInt? {
         guard let failures = (error as? NIOConnectionError)?.connectionErrors else { return nil }
         let codes = failures.map { ($0.error as? IOError)?.errnoCode }
-        // A dial to a host name counts as refused only if all its addresses refused. A reset during `connect` counts as a refusal too.
+        // A host name may have several addresses. The dial counts as refused only if each one refused or reset the connection.
         return codes.allSatisfy { $0 == ECONNREFUSED || $0 == ECONNRESET } && !codes.isEmpty ? ECONNREFUSED : nil
     }
 }

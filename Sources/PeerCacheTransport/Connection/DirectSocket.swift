@@ -8,9 +8,9 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// Lets any thread write to a channel's socket while the channel has no pending writes, so that a request need not wake the event loop.
+/// Lets any thread write to a channel's socket, so that a request need not wake the event loop. The channel must have no pending writes.
 ///
-/// It duplicates the channel's descriptor, because the channel may close the original at any time and the system may then reuse the number.
+/// This class duplicates the channel's descriptor. The channel may close the original at any time, and the system may reuse its number.
 final class DirectSocket: Sendable {
     private let descriptor: CInt
 
@@ -29,7 +29,7 @@ final class DirectSocket: Sendable {
 
     deinit { close(descriptor) }
 
-    /// Writes as much as possible without blocking, and leaves the rest in the buffer. Errors are left for the channel's next write.
+    /// Writes as much as possible without blocking, and leaves the rest in the buffer. The channel's next write reports any error.
     func write(_ buffer: inout ByteBuffer) {
         #if canImport(Darwin)
         let flags = MSG_DONTWAIT  // The channel has already set `SO_NOSIGPIPE`.
@@ -41,8 +41,8 @@ final class DirectSocket: Sendable {
 }
 
 extension Channel {
-    /// Sets `FD_CLOEXEC`, which NIO leaves unset. Otherwise a child process would keep the port and connections open after this process is
-    /// killed with `kill -9`. A child that is spawned before this call still inherits the socket. Must be called on the event loop.
+    /// Sets `FD_CLOEXEC`, which NIO leaves unset. Without it, a child process would keep our port and connections open after this process
+    /// is killed with `kill -9`. A child that is spawned before this call still inherits the socket. Must be called on the event loop.
     package func closeOnExec() {
         _ = try? pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { fcntl($0, F_SETFD, FD_CLOEXEC) }
     }

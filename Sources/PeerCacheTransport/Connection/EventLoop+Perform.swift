@@ -2,8 +2,8 @@ package import NIOCore
 internal import PeerCacheCore
 
 extension EventLoop {
-    /// Runs `work` on this loop and waits for it, even if the task is cancelled. Returns `false` if the loop has been shut down. A loop
-    /// that has been shut down drops submitted work, so waiting on a future instead would hang.
+    /// Runs `work` on this loop and waits for it, even if the task is cancelled. Returns `false` if the loop has been shut down. Waiting on
+    /// a future would hang in that case, because the loop drops the submitted work.
     package func perform(_ work: @escaping @Sendable () -> Void) async -> Bool {
         await withCheckedContinuation { continuation in
             execute { [completion = CompletionGuard(continuation)] in
@@ -14,7 +14,7 @@ extension EventLoop {
     }
 }
 
-/// Resumes the caller of `perform` when the submitted closure has run, or when it is released without running.
+/// Resumes the caller of `perform` after the submitted closure has run. It also resumes the caller if the closure is dropped.
 private final class CompletionGuard: Sendable {
     private let continuation: Lock<CheckedContinuation<Bool, Never>?>
 

@@ -13,7 +13,7 @@ struct GossipQueue {
 
     var isEmpty: Bool { messages.isEmpty }
 
-    /// - Parameter isStalled: Whether the socket is unwritable. `bytesMax` is enforced only then.
+    /// - Parameter isStalled: Whether the socket is unwritable. `bytesMax` is enforced only while the socket is unwritable.
     /// - Returns: The number of old messages that were dropped. The new message is always kept, whatever its size.
     mutating func append(_ gossip: GossipMessage, isStalled: Bool) -> Int {
         var message = ByteBuffer()

@@ -11,12 +11,12 @@ final class HandshakeAdmission: Sendable {
     static let connectionsMax = 4096
     /// The maximum number of accepted connections that have not finished the handshake.
     static let pendingMax = 64
-    /// The maximum number of pending handshakes per address. Several members can share an address (NAT, host networking, loopback) and
-    /// reconnect together. A low limit would refuse some of their dials, and those members would conclude that this peer had crashed.
+    /// The maximum number of pending handshakes per address. Several members can share an address (NAT, host networking, loopback), and may
+    /// reconnect at the same time. With a low limit, some of them would be refused and would conclude that this peer had crashed.
     static let pendingPerHostMax = 32
     static let agreementsPerSecond = 200
-    /// The number of key agreements per second that one address may cause. The limit exists because an attacker can replay a captured hello
-    /// indefinitely. It is enforced only when more than half of the shared budget, `agreementsPerSecond`, is used up.
+    /// The maximum number of key agreements per second for one address. An attacker could replay a captured hello indefinitely. The limit
+    /// applies only while more than half of `agreementsPerSecond`, the budget for all addresses, is used up.
     static let agreementsPerHostMax = 50
 
     private struct Pending {
@@ -38,7 +38,7 @@ final class HandshakeAdmission: Sendable {
     private let state = Lock(State())
 
     /// Registers an accepted channel. If it is admitted, the caller must later call ``finished(_:)`` and ``ended(_:)``.
-    /// - Returns: The channel's ID and any older channel to close in its place, or `nil` if there are too many connections.
+    /// - Returns: `nil` if there are too many connections. Otherwise the channel's ID, and possibly an older channel to close.
     func begin(_ channel: any Channel) -> (id: ConnectionID, displaced: (any Channel)?)? {
         let host = channel.remoteAddress?.ipAddress ?? ""
         return state.withLock { state in

@@ -3,7 +3,7 @@ package import NIOCore
 package import PeerCacheMembership
 package import PeerCacheProtocol
 
-/// A connection's buffer of frames for the next flush, protected by its lock. Items are encoded in place, many per frame.
+/// Buffers a connection's frames until the next flush. The connection's lock protects it. Items are encoded in place, many per frame.
 package struct OutboundFrames {
     /// A group of frames that are written to the socket together. The frame headers are filled in just before the write. A block's size is
     /// limited, so that urgent items such as gossip can be sent between blocks.
@@ -29,7 +29,7 @@ package struct OutboundFrames {
     /// The cache name of the last traced request.
     package private(set) var lastCache = ""
 
-    /// Whether the receiver runs an older protocol version, so that tags must be encoded as ``LegacyTags``.
+    /// Whether tags must be encoded as ``LegacyTags``, because the receiver runs an older protocol version.
     private let hasLegacyTags: Bool
 
     package init(hasLegacyTags: Bool = false) { self.hasLegacyTags = hasLegacyTags }

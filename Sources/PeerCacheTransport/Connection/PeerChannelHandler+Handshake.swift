@@ -3,7 +3,7 @@ internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
 
-/// Takes a channel through the handshake and the hello frame to an established connection.
+/// Establishes a connection by performing the handshake and then exchanging hello frames.
 extension PeerChannelHandler {
     func processHandshake(_ bytes: inout ByteBuffer, _ context: ChannelHandlerContext) {
         handshakeBytes.writeBuffer(&bytes)
@@ -31,7 +31,7 @@ extension PeerChannelHandler {
                 switch handshake.handle(hello: hello) {
                 case .answer(let answer):
                     transport.recordHello(hello)
-                    // Set the phase before writing. A failed write sets it to `.ended` at once, and a later assignment would undo that.
+                    // Set the phase before writing. A failed write sets the phase to `.ended` at once, and we must not overwrite that.
                     phase = .listening(handshake, hasAnswered: true)
                     write(answer, context)
                 case let step: return refuse(step, context)
@@ -101,7 +101,7 @@ extension PeerChannelHandler {
         case .accepted: break
         case .mustRestart: return fail(.timedOut, sending: .idle, context)
         case .rejected:
-            // The membership protocol is told the outcome of a handshake only if this peer dialled. Report an inbound skew separately.
+            // The membership protocol learns the outcome of outbound handshakes only, so report the skew of an inbound one here.
             if GossipMachine.isInbound(id) { transport.membership?.handle(.clockSkew(hello.record.address)) }
             return fail(.foreign(.clock), sending: .clockSkew, context)
         }

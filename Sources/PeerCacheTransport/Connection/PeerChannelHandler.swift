@@ -16,7 +16,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case ended
     }
 
-    /// Responses are flushed after this many requests, even within one socket read, so that early responses do not wait for the rest.
+    /// Responses are flushed after this many requests, even in the middle of a socket read, so that the first responses are not delayed.
     private static let responsesPerFlush = 32
     private var requestsRead = 0
 
@@ -38,12 +38,12 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Whether the remote peer is closing this connection as a duplicate.
     private var isDuplicate = false
     var sweepTimer: Scheduled<Void>?
-    /// Whether a goodbye has been sent, after which inbound data is ignored.
+    /// Whether a goodbye has been sent. Inbound data is ignored from then on.
     var isClosing = false
     /// The clock reading of the hello frame, or 0 if it has none.
     var helloReading: UInt64 = 0
 
-    /// - Parameter deadline: The deadline for the handshake, which is also limited by `handshakeTimeout`.
+    /// - Parameter deadline: The deadline for the handshake. If `handshakeTimeout` expires earlier, it applies instead.
     init(id: ConnectionID, transport: PeerTransport, phase: Phase, deadline: NIODeadline = .distantFuture) {
         self.id = id
         self.deadline = deadline
@@ -59,7 +59,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         connectedAt = ClusterClock.monotonicNanoseconds
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
         timeout = context.eventLoop.scheduleTask(deadline: min(deadline, context.eventLoop.now + Self.handshakeTimeout)) {
-            // Report a timeout, because a refusal would suggest a crash. The peer may only be paused while its kernel accepts connections.
+            // Report a timeout, because a refusal would suggest a crash. A paused peer's kernel still accepts connections.
             if handler.value.outcome == nil { handler.value.outcome = .timedOut }
             channel.close(promise: nil)
         }
@@ -97,8 +97,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // After a TLS error on an established connection, just close it. Recording the error would mark the peer's address as foreign, that
-        // is, as not belonging to this cluster.
+        // Do not record a TLS error on an established connection. The peer's address would be marked as foreign, which means that it does
+        // not belong to this cluster.
         if outcome == nil, !(error is TLSRejection && connection != nil) { outcome = Outcome(error) }
         context.close(promise: nil)
     }
@@ -207,12 +207,12 @@ final class PeerChannelHandler: ChannelInboundHandler {
         }
     }
 
-    /// Allows observers only to read and write values and to request the member list. They must not affect replication or membership.
+    /// Checks an observer's message. Observers may read and write values and list the members, but not affect replication or membership.
     private func checkObserver(_ message: WireMessage) throws(WireError) {
         switch message {
         case .request(let request):
             switch request.kind {
-            // `read` and `store` carry an observer's gets and sets of strict caches.
+            // An observer uses `read` and `store` to get and set values in strict caches.
             case .get, .getMany, .setMany, .fill, .set, .remove, .inspect, .readClock, .clearCache, .read, .store, .removeOlder, .look,
                 .change, .keys,
                 .introduce, .status, .outdate, .outdateBuckets, .everywhere, .removeTags:
@@ -249,7 +249,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         guard wire.chunkedBytes > 0 else { return connection.complete(wire.id, .success(PeerResponse(wire))) }
         // Do not buffer a value that no caller is waiting for.
         guard connection.isAwaitingResponse(wire.id) else { return }
-        // Drop partly received responses whose callers have given up. The sender no longer counts these responses against its budget.
+        // Drop incomplete responses whose callers have given up, because the sender no longer counts them against its memory budget.
         assembly.dropResponses { !connection.isAwaitingResponse($0) }
         let isAccepted = assembly.begin(
             id: wire.id, header: .response(PeerResponse(wire).withoutContent()), bytes: wire.chunkedBytes,

@@ -11,7 +11,7 @@ extension PeerConnection {
         state.withLock { $0.closeState.hasSentGoodbye && $0.closeState.hasReceivedGoodbye && !$0.closeState.isFinal }
     }
 
-    /// Whether the connection accepts new requests, which it does until it starts closing.
+    /// Whether the connection accepts new requests. It stops accepting them when it starts to close.
     package var acceptsRequests: Bool { state.withLock { !$0.isClosed && $0.closeState.deadline == nil } }
 
     /// The number of requests in flight, for tests and the snapshot.
@@ -25,14 +25,14 @@ extension PeerConnection {
 
     func scheduleFlush() { channel.eventLoop.execute { self.flush() } }
 
-    /// Direct writes are used only while at most this many requests are in flight. With more, batching on the event loop is cheaper.
+    /// The maximum number of requests in flight for direct writes. With more requests, batching on the event loop is cheaper.
     private static let directCallsMax = 2
     /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
 
     private func hasFewCalls(_ state: borrowing State) -> Bool { max(state.table.count, state.responsesRead) <= Self.directCallsMax }
 
-    /// Writes to the socket from the calling thread if few requests are in flight, which avoids waking the event loop. The caller must hold
+    /// Writes to the socket from the calling thread if few requests are in flight. This avoids waking the event loop. The caller must hold
     /// the lock, so that frames stay in order. Returns `true` if nothing is left to flush.
     func sendDirectly(_ state: inout State) -> Bool {
         // Older data must go first. Even if no flush is scheduled, `largeValues` may hold chunks that are waiting for the chunk window.
@@ -51,7 +51,7 @@ extension PeerConnection {
         return false
     }
 
-    /// No chunk is added while this many bytes of small items are queued, because small items have priority.
+    /// Small items have priority over chunks. No chunk is added while at least this many bytes are already queued.
     private static let queuedBytesMaxForChunks = 512 * 1024
 
     /// Writes queued data until none is left or the channel is unwritable. Each round writes any gossip, and then one block of frames. It
@@ -62,7 +62,7 @@ extension PeerConnection {
             var shouldAdmit = false
             var (urgent, block, hasMore): (NumberedFrames?, NumberedFrames?, Bool) = state.withLock { state in
                 guard isWritable, !state.isClosed else {
-                    // `writabilityChanged` resumes the flush. Until then, keep this flag set, so that senders do not wake the event loop.
+                    // `writabilityChanged` will resume the flush. Keep the flag set, so that senders do not wake the event loop meanwhile.
                     state.isFlushScheduled = true
                     if state.stalledSince == nil { state.stalledSince = ClusterClock.monotonicNanoseconds }
                     return (nil, nil, false)
@@ -83,8 +83,8 @@ extension PeerConnection {
                 }
                 return (urgent, block, hasMore)
             }
-            // The lock is released, but `mayHaveBufferedBytes` stops direct writes from overtaking these bytes. `take()` leaves each buffer
-            // uniquely referenced, so that it can be encrypted in place.
+            // The lock has been released, but direct writes cannot overtake these bytes while `mayHaveBufferedBytes` is set. `take()`
+            // leaves each buffer uniquely referenced, so that it can be encrypted in place.
             let gossip = urgent.take()?.sealed(), bytes = block.take()?.sealed()
             traffic.add(sent: (gossip?.readableBytes ?? 0) + (bytes?.readableBytes ?? 0))
             if let gossip {
@@ -140,8 +140,8 @@ extension PeerConnection {
         close(.duplicate)
     }
 
-    /// Continues a graceful close. It sends our goodbye once nothing is pending, and closes the channel once both sides have said goodbye
-    /// or the deadline has passed. Must be called on the event loop.
+    /// Continues a graceful close. Our goodbye is sent when nothing is pending any more. The channel is closed when both sides have said
+    /// goodbye, or at the deadline. Must be called on the event loop.
     func advanceClose() {
         let now = ClusterClock.monotonicNanoseconds
         let (sendsGoodbye, shouldClose): (Bool, Bool) = state.withLock { state in

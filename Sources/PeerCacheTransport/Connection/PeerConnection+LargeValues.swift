@@ -3,7 +3,7 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 
-/// Sends values above ``WireLimits/chunkBytes``. Both ends limit the memory for such values, so a sender must first wait for a reservation.
+/// Sends values larger than ``WireLimits/chunkBytes``. Both ends limit the memory for such values, so a sender must reserve memory first.
 extension PeerConnection {
     /// A value that is being sent in chunks.
     struct LargeValue {
@@ -11,7 +11,7 @@ extension PeerConnection {
         let isResponse: Bool
         /// Whether to send the value even if the caller has stopped waiting.
         let mustSend: Bool
-        /// The size of the whole value. It stays reserved until the last chunk, because the receiver buffers the value until then.
+        /// The size of the whole value. All of it stays reserved until the last chunk is sent, because the receiver buffers every chunk.
         let bytes: Int
         var unsent: ByteBuffer
     }
@@ -24,7 +24,7 @@ extension PeerConnection {
     struct PendingReservation {
         let id: ReservationID
         let bytes: Int
-        /// Whether only this queue keeps the value in memory. The total size of such values is limited.
+        /// Whether the value would be freed if it were not in this queue. The total size of such values is limited.
         let isRetainedByQueue: Bool
         /// Returns whether the caller has stopped waiting. `nil` if the caller never abandons the value. Called under the lock.
         var isAbandoned: (@Sendable () -> Bool)?
@@ -32,24 +32,24 @@ extension PeerConnection {
         let completion: @Sendable (PeerCallError?) -> Void
     }
 
-    /// The memory budget for large values, with the bytes in use and the queue of senders that are waiting for a reservation.
+    /// The memory budget for large values. It tracks the bytes in use and the senders that are waiting for a reservation.
     struct LargeValueBudget {
         var bytes = 0
         var waiting = Deque<PendingReservation>()
-        /// Whether `grantReservations()` is running. If so, further calls return immediately and leave the queue to the running call.
+        /// Whether `grantReservations()` is running. Further calls then return at once, because the running call processes the whole queue.
         var isGranting = false
 
         var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
         var retainedBytes: Int { waiting.reduce(0) { $1.isRetainedByQueue ? $0 + $1.bytes : $0 } }
 
-        /// Whether `additional` bytes fit into the budget. A single value always fits, whatever its size.
+        /// Whether `additional` bytes fit into the budget. If no memory is in use, a value of any size fits.
         func fits(_ additional: Int, in bytesMax: Int) -> Bool { bytes == 0 || bytes + additional <= bytesMax }
 
         mutating func take(_ reservationID: ReservationID) -> PendingReservation? {
             waiting.firstIndex { $0.id == reservationID }.map { waiting.remove(at: $0) }
         }
 
-        /// Removes and returns expired reservations. Also removes the oldest abandoned ones if those total more than `abandonedBytesMax`.
+        /// Removes and returns expired reservations. If abandoned reservations exceed `abandonedBytesMax`, the oldest are removed too.
         mutating func removeExpired(nowNanoseconds: Int64, abandonedBytesMax: Int) -> [PendingReservation] {
             var expired: [PendingReservation] = [], kept = Deque<PendingReservation>(), abandonedBytes = 0
             for reservation in waiting.reversed() {
@@ -68,7 +68,7 @@ extension PeerConnection {
 
     /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``releaseReservation(bytes:)``.
     /// - Parameters:
-    ///   - isRetainedByQueue: Whether only the reservation queue keeps the value in memory. The total size of such values is limited.
+    ///   - isRetainedByQueue: Whether the value would be freed if it were not queued. The total size of such values is limited.
     ///   - isAbandoned: Returns whether the caller has stopped waiting. See
     ///     ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isAbandoned:failsFastIfUnresponsive:silenceLimit:_:)``.
     /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
@@ -121,7 +121,7 @@ extension PeerConnection {
         if let refusal { reservation.completion(refusal) } else { grantReservations() }
     }
 
-    /// Releases a reservation. Call this even if the value was enqueued. `enqueue` charges the budget separately, so the value would
+    /// Releases a reservation. Call this even if the value was enqueued. `enqueue` adds the value to the budget again, so it would
     /// otherwise be counted twice.
     package func releaseReservation(bytes: Int) {
         state.withLock { $0.budget.bytes -= bytes }
@@ -176,9 +176,9 @@ extension PeerConnection {
         state.budget.bytes += value.readableBytes
     }
 
-    /// Encodes the next chunk if the chunk window has room. The lock must be held.
-    /// One request value and one response value are sent at a time, so that each value frees its memory as early as possible. The chunks of
-    /// the two values alternate, so that writes do not wait behind all reads.
+    /// Encodes the next chunk if the chunk window has room. The lock must be held. Requests send their values one at a time, and so do
+    /// responses. This frees each value's memory as early as possible. Request chunks and response chunks alternate, so that a write does
+    /// not have to wait for all queued reads.
     /// - Returns: Whether this was the value's last chunk, in which case its memory has been released.
     func appendChunk(_ state: inout State) -> Bool {
         guard state.window.isOpen, !state.largeValues.isEmpty else { return false }

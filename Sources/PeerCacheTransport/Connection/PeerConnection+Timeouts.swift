@@ -50,9 +50,9 @@ extension PeerConnection {
         advanceClose()
     }
 
-    /// Sends a cheap `readClock` request to check that a silent peer is alive. Gossip is no substitute, because in a large cluster most
-    /// connections rarely carry gossip. The response needs no handling, because any inbound frame counts as a sign of life. The probe is
-    /// not repeated, because TCP is reliable.
+    /// Sends a cheap `readClock` request to check that a silent peer is alive. We cannot rely on gossip for this, because most connections
+    /// in a large cluster rarely carry gossip. The response needs no handling, because any inbound frame counts as a sign of life. The
+    /// probe is not repeated, because TCP is reliable.
     private func sendLivenessProbe(_ state: inout State, _ nowNanoseconds: Int64) -> Bool {
         let idleCutoff = nowNanoseconds - limits.unresponsiveTimeout.nanosecondsSaturating * 2 / 5
         guard state.table.count > 0, state.lastProbeNanoseconds <= state.lastReceivedNanoseconds,

@@ -5,10 +5,10 @@ package import PeerCacheMembership
 package import PeerCacheProtocol
 internal import Synchronization
 
-/// An authenticated connection to a peer, which both sides use for requests, replication and gossip. It is thread-safe.
+/// An authenticated connection to a peer. Both sides use it for requests, replication and gossip. It is thread-safe.
 ///
-/// Senders encode their messages, called items, into a shared buffer under a lock. The event loop flushes that buffer once per tick. A
-/// large value (above 256 KiB) is sent in chunks, so that small items can go in between. ``ChunkWindow`` limits the chunks in flight.
+/// Senders take a lock and encode their messages, called items, into a shared buffer. The event loop flushes that buffer once per tick. A
+/// value above 256 KiB is sent in chunks, so that small items can be sent in between. ``ChunkWindow`` limits the chunks in flight.
 package final class PeerConnection: Sendable {
     package typealias CallResult = Result<PeerResponse, PeerCallError>
 
@@ -17,14 +17,13 @@ package final class PeerConnection: Sendable {
         var frames: OutboundFrames
         var table: RequestTable<PendingCall>
         var largeValues = Deque<LargeValue>()
-        /// Whether the last chunk sent belonged to a response.
         var lastChunkWasResponse = false
         var budget = LargeValueBudget()
         var window = ChunkWindow()
         /// The number of received chunks that have not been acknowledged yet.
         var chunksAcknowledged = 0
         var isFlushScheduled = false
-        /// The socket for direct writes while few requests are in flight. `nil` after closing, and when file descriptors are scarce.
+        /// The socket that senders use to bypass the event loop. `nil` if the connection is closed or file descriptors are scarce.
         var directSocket: DirectSocket?
         /// The number of responses in the most recent read.
         var responsesRead = 0
@@ -42,12 +41,12 @@ package final class PeerConnection: Sendable {
         /// Whether the peer has sent nothing for `unresponsiveTimeout`. The event loop reads all pending input before it sets this flag.
         /// Otherwise a pause of this process would make the peer look unresponsive.
         var isUnresponsive = false
-        /// How long the liveness probe has gone unanswered, as last checked. New requests with a shorter ``SilenceLimit`` fail at once.
+        /// The age of the unanswered liveness probe at the last check. New requests with a shorter ``SilenceLimit`` fail at once.
         var unansweredNanoseconds: Int64 = 0
-        /// The number of received gossip messages that have not been handled yet, and its high-water mark.
+        /// The number of received gossip messages that have not been handled yet. `gossipQueuedPeak` is its highest value so far.
         var gossipQueued = 0
         var gossipQueuedPeak = 0
-        /// Generates IDs for things that are not in the request table: posted large values, memory reservations and liveness probes.
+        /// The last ID given to a posted large value, a memory reservation or a liveness probe. These are not in the request table.
         var lastTransferID: UInt64 = 0
         var closeState = CloseState()
 
@@ -72,7 +71,7 @@ package final class PeerConnection: Sendable {
     package let record: MemberRecord
     package let role: PeerRole
     let channel: any Channel
-    /// Encrypts frames, or is `nil` if they are plain. Hold the `state` lock to assign frame numbers, so that they match the send order.
+    /// Encrypts frames. `nil` if encryption is off. Hold the `state` lock while numbering frames, so that the numbers match the send order.
     package let sealer: FrameSealer?
     private let usesTLS: Bool
     package let limits: ConnectionLimits
@@ -100,7 +99,7 @@ package final class PeerConnection: Sendable {
                 directSocket: direct, lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds))
     }
 
-    /// Whether the traffic is unencrypted, so that it can be read on the network.
+    /// Whether the traffic is unencrypted, which means that anyone on the network can read it.
     package var isPlain: Bool { sealer == nil && !usesTLS }
 
     // MARK: Requests
@@ -109,9 +108,9 @@ package final class PeerConnection: Sendable {
     /// - Parameters:
     ///   - nowNanoseconds: The current monotonic time.
     ///   - deadlineNanoseconds: The monotonic deadline, which is checked every 100 ms.
-    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. Set the request's `chunkedBytes` to the value's size. If there is not
-    ///     enough memory to send the value, the call waits, at most until the deadline.
-    ///   - mustSend: Whether to send the request even if the task is cancelled, as replication requires. Cancellation then only stops the
+    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. Set the request's `chunkedBytes` to the value's size. The call waits
+    ///     for enough memory to send the value, but not beyond the deadline.
+    ///   - mustSend: Whether to send the request even if the task is cancelled. Replication needs this. Cancellation then only stops the
     ///     wait for the response. However, a large value that is still waiting for memory is not sent.
     ///   - isAbandoned: Returns whether the caller has stopped waiting. A large value stays queued even if it is abandoned. If the
     ///     abandoned values total more than ``ConnectionLimits/largeBytesMax``, the oldest fail with `overloaded`.
@@ -189,17 +188,17 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// Sends a message that has no response. If the message is a request, `encode` must give it the ID that is passed in. Returns `false`
-    /// and sends nothing if the queue is full, there is no memory for the large value, or the connection is closing.
+    /// Sends a message that has no response. If the message is a request, `encode` must use the ID that it receives. Returns `false` and
+    /// sends nothing if the queue is full, there is no memory for the large value, or the connection is closing.
     @discardableResult
     package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
         let (isQueued, needsFlush): (Bool, Bool) = state.withLock { state in
             // The peer reads nothing after a goodbye.
             guard !state.isClosed, !state.closeState.hasSentGoodbye, hasRoom(state) else { return (false, false) }
-            // Chunks need their own ID, even though no response is expected.
+            // A large value needs an ID to identify its chunks, even though no response is expected.
             var id: UInt64 = 0
             if let large {
-                // This method cannot wait for a reservation, so it accepts the value if any memory is left, even if the value does not fit.
+                // This method cannot wait for a reservation. If any memory is left, accept the value even if it exceeds the budget.
                 guard state.budget.bytes < limits.largeBytesMax else { return (false, false) }
                 state.lastTransferID &+= 1
                 id = 1 << 63 | state.lastTransferID
@@ -225,8 +224,8 @@ package final class PeerConnection: Sendable {
     }
 
     /// Sends a response. If the send queue is full, a response that carries a value is replaced by `overloaded`. Other responses are still
-    /// queued, because the caller needs to know what was done. If the queue grows to twice its limit, the peer is not reading, so the
-    /// connection is closed.
+    /// queued, because the requester needs to know the outcome. If the queue grows to twice its limit, the connection is closed, because
+    /// the peer is evidently not reading.
     /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Call ``reserve(for:request:isRetainedByQueue:_:)`` first.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
         let (overflows, needsFlush): (Bool, Bool) = state.withLock { state in
@@ -244,7 +243,7 @@ package final class PeerConnection: Sendable {
             }
             return (false, beginFlush(&state))
         }
-        // Close asynchronously, because the caller may hold a store lock and closing runs the completions of all pending requests.
+        // Closing runs the completions of all pending requests. Do it asynchronously, because the caller may hold a store lock.
         if overflows { channel.eventLoop.execute { self.giveUp() } }
         if needsFlush { scheduleFlush() }
     }
@@ -299,10 +298,10 @@ package final class PeerConnection: Sendable {
         waiter?.resume(returning: result)
     }
 
-    /// The most gossip messages from one peer that may wait to be handled. Further ones are dropped, because gossip tolerates loss.
+    /// The maximum number of unhandled gossip messages from one peer. Further messages are dropped, because gossip tolerates loss.
     package static let gossipQueuedMax = 64
 
-    /// Returns `false` if the message must be dropped because too many are queued. Otherwise, call ``gossipHandled()`` after handling it.
+    /// Returns `false` if the queue is full and the message must be dropped. Otherwise, handle the message and call ``gossipHandled()``.
     func mayQueueGossip() -> Bool {
         state.withLock { state in
             guard state.gossipQueued < Self.gossipQueuedMax else { return false }
@@ -329,7 +328,7 @@ package final class PeerConnection: Sendable {
         waiter?.resume(returning: .failure(.cancelled))
     }
 
-    /// Whether another small item or gossip message fits. Large values are limited separately, because they do not block small items.
+    /// Whether another small item or gossip message fits. Large values have their own limit, because they do not hold up small items.
     private func hasRoom(_ state: borrowing State) -> Bool { state.frames.byteCount + state.gossip.byteCount < limits.outboundBytesMax }
 }
 

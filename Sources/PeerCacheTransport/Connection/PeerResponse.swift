@@ -24,13 +24,13 @@ package struct PeerResponse: Sendable {
     package var ttlMilliseconds: UInt64?
     package var stamp = Stamp.zero
     package var placement: UInt64 = 0
-    /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
+    /// The sequence number of the last invalidation that was sent before this response. If it is 0, the value must not be near-cached.
     package var invalidationNumber: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
     package var replicatedThrough: UInt64 = 0
     /// Why the key was not cached when the request arrived. See ``WireResponse``.
     package var miss: WireMiss?
-    /// The entry's source version, in caches that have them.
+    /// The entry's source version, if the cache uses source versions.
     package var sourceVersion: UInt64 = 0
     /// The lease to load the key. Set if the status is `load`.
     package var lease: UInt64 { rare?.lease ?? 0 }
@@ -67,7 +67,7 @@ package struct PeerResponse: Sendable {
         rare = RareFields(message: String(decoding: wire.message, as: UTF8.self), tags: ValueTags(wire.tags) ?? .empty, lease: wire.lease)
     }
 
-    /// Returns the header to keep while the response's value arrives in chunks.
+    /// Returns the response's header, which is kept while the value arrives in chunks.
     func withoutContent() -> PeerResponse {
         var head = self
         (head.value, head.rare) = (ByteBuffer(), tags.isEmpty && lease == 0 ? nil : RareFields(message: "", tags: tags, lease: lease))

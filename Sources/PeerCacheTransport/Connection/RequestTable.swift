@@ -1,7 +1,7 @@
-/// Tracks the deadline and the waiter of each request in flight on a `PeerConnection`, whose lock protects it.
+/// Tracks the requests in flight on a `PeerConnection`, each with its deadline and its waiter. The connection's lock protects the table.
 ///
-/// A request ID consists of a table index and a generation, which changes each time the index is reused. A late response therefore cannot
-/// be mistaken for the response to a newer request. Each connection has its own table, so responses cannot cross connections either.
+/// A request ID consists of a table index and a generation. The generation changes each time the index is reused, so a late response cannot
+/// match a newer request. Each connection has its own table, so a response cannot match a request on another connection either.
 package struct RequestTable<Waiter> {
     private enum State {
         case free(next: Int)
@@ -74,7 +74,7 @@ package struct RequestTable<Waiter> {
         return expired
     }
 
-    /// Whether a request will soon exceed its ``SilenceLimit`` unless the peer sends something. O(table).
+    /// Whether a probe is needed because the peer has been silent for a quarter of some request's ``SilenceLimit``. O(table).
     package func needsProbe(lastReceived: Int64, now: Int64) -> Bool {
         count > 0 && entries.contains { $0.silenceLimit?.needsProbe(lastReceived: lastReceived, now: now) == true }
     }

@@ -4,7 +4,7 @@ internal import PeerCacheProtocol
 
 /// Numbers and encrypts a connection's outbound frames. See Handshake.md, "Frames".
 ///
-/// This is a class so that the counter cannot be copied. Encrypting two frames with the same number and key would expose both.
+/// This is a class so that the counter cannot be copied. Encrypting two frames with the same number and key would expose their contents.
 package final class FrameSealer: Sendable {
     private struct State {
         var number: UInt64
@@ -17,7 +17,7 @@ package final class FrameSealer: Sendable {
     /// The number of the next frame, for tests.
     package var number: UInt64 { state.withLock { $0.number } }
 
-    /// Assigns the next numbers to the frames. Calls must be made in send order, but the encryption can happen later.
+    /// Assigns the next numbers to the frames. Frames must be numbered in the order in which they are sent, but can be encrypted later.
     package func number(_ frames: consuming ByteBuffer) -> NumberedFrames {
         let count = frames.frameCount
         let sealing: (epoch: FrameEpoch, number: UInt64) = state.withLock { state in
@@ -38,7 +38,7 @@ extension FrameSealer? {
     }
 }
 
-/// Frames that a connection has dequeued and numbered, so that they can be encrypted outside its lock.
+/// Outbound frames that have been numbered but not yet encrypted. The connection encrypts them after it has released its lock.
 package struct NumberedFrames: Sendable {
     /// Bytes to send unchanged before the frames.
     var prefix: ByteBuffer?
@@ -72,7 +72,7 @@ package struct NumberedFrames: Sendable {
         frames.writeRepeatingByte(0, count: count * AESGCM.tagBytes)
         frames.withUnsafeMutableReadableBytes { bytes in
             guard let start = bytes.baseAddress else { return }
-            // Start with the last frame, because each frame is shifted right to make room for the tags before it. Usually `count` is 1.
+            // Each frame moves right to make room for the tags of earlier frames, so start with the last one. Usually `count` is 1.
             for index in (0..<count).reversed() {
                 let frame = start + UnsafeRawPointer(start).offset(ofFrame: index), length = end - (frame - start)
                 let target = frame + index * AESGCM.tagBytes
@@ -119,8 +119,8 @@ package struct FrameOpener: Sendable {
 
     init(_ first: FrameEpoch, number: UInt64 = 0) { (self.number, epoch) = (number, first) }
 
-    /// - Parameter sealed: The ciphertext and tag, whose length the caller has validated.
-    /// - Throws: `.notAuthentic` unless this is the next frame and it is unmodified.
+    /// - Parameter sealed: The ciphertext and tag. The caller must have validated their length.
+    /// - Throws: `.notAuthentic` if the frame was modified or is out of order.
     mutating func open(_ sealed: ByteBuffer) throws(WireError) -> ByteBuffer {
         let number = number, epoch = epoch.reaching(number), count = sealed.readableBytes - AESGCM.tagBytes
         self.epoch = epoch

@@ -20,8 +20,8 @@ package struct SilenceLimit: Sendable {
 
     package func needsProbe(lastReceived: Int64, now: Int64) -> Bool { now - max(start, lastReceived) >= duration / 4 }
 
-    /// Whether the peer has been silent for too long. The probe must also have been unanswered for half of `duration`. Otherwise a pause of
-    /// this process could use up the limit before the peer had a chance to answer.
+    /// Whether the peer has been silent for `duration`, and the probe has been unanswered for half that time. Without the second condition,
+    /// a pause of this process could use up the limit before the peer had a chance to answer.
     package func isExceeded(by silence: Silence, now: Int64) -> Bool {
         now - max(start, silence.lastReceived) >= duration && now - silence.probedAt >= duration / 2
     }

@@ -4,7 +4,7 @@ package import PeerCacheProtocol
 
 /// Reassembles values that arrive in chunks. `PeerChannelHandler` owns it, and uses it only on the connection's event loop.
 ///
-/// Memory is allocated as chunks arrive, not for the announced size. The number, total size and duration of assemblies are limited.
+/// Memory is allocated as the chunks arrive, not when the size is announced. Incomplete values are limited in number, total size and age.
 package struct ValueAssembly {
     package enum Header {
         case request(StoredRequest)
@@ -89,7 +89,7 @@ package struct StoredRequest {
     private let trace: [UInt8]
     private let tags: [UInt8]
     var kind: RequestKind { fields.kind }
-    /// The rest of the request. The buffer pointers in `fields` are cleared, because they would outlive the memory they point to.
+    /// The request's other fields. The buffer pointers are cleared, because they would outlive the memory that they point to.
     private let fields: WireRequest
 
     package init(_ request: WireRequest) {

@@ -23,7 +23,7 @@ package struct ClusterSecret: Sendable, Redacted {
     }
 
     /// Uses the text's UTF-8 bytes as the secret.
-    /// - Throws: If the text is too short, or has leading or trailing whitespace, which other peers might have trimmed.
+    /// - Throws: If the text is too short or begins or ends with whitespace. Other peers might have trimmed that whitespace.
     package init(_ text: String) throws(SecurityConfigurationError) {
         guard text.first?.isWhitespace != true, text.last?.isWhitespace != true else {
             throw SecurityConfigurationError(
@@ -43,14 +43,14 @@ package struct ClusterSecret: Sendable, Redacted {
         SecretBytes([]).authenticate(key).expand(keyInfo(label, name), byteCount: byteCount)
     }
 
-    /// Derives an 8-byte identifier of the secret that is safe to send in public. If `name` is given, the identifier depends on it too.
+    /// Derives an 8-byte identifier from the secret and the optional `name`. The identifier is safe to send unencrypted.
     func tag(_ label: String, _ name: String = "") -> UInt64 {
         derive(label, name, byteCount: 8).withUnsafeBytes { $0.reduce(0) { $0 << 8 | UInt64($1) } }
     }
 }
 
-/// A peer's secrets. The peer dials with `current` and accepts connections that use any of its secrets. Several secrets are needed only for
-/// a rotation: first all peers accept the new secret, then they make it current, and finally they drop the old secret.
+/// A peer's secrets. The peer dials with `current` and accepts connections that use any of its secrets. Several secrets are needed only
+/// during a rotation. First all peers accept the new secret, then they make it current, and finally they drop the old secret.
 package struct KeyRing: Sendable, Redacted {
     package static let acceptingMax = 3
     package let current: ClusterSecret

@@ -72,7 +72,7 @@ struct AESGCM: ~Copyable {
 }
 #else
 extension Cryptography {
-    /// - Throws: ``SecurityConfigurationError`` if libcrypto is unavailable, in which case no other function here may be used.
+    /// - Throws: ``SecurityConfigurationError`` if libcrypto is unavailable. The other functions of this type must not be used then.
     static func check() throws(SecurityConfigurationError) {
         guard let problem = peercache_libcrypto_problem() else { return }
         throw SecurityConfigurationError(
@@ -102,11 +102,11 @@ extension Cryptography {
         }
     }
 
-    /// Traps on failure, because it is unsafe to continue with an all-zero hash or key. No input can cause a failure. It occurs only if
-    /// memory runs out or ``check()`` was skipped.
+    /// Traps if a libcrypto call failed, because it is unsafe to continue with an all-zero hash or key. No input can cause a failure. A
+    /// call fails only if memory runs out or ``check()`` was skipped.
     private static func require(_ succeeded: Bool) { if !succeeded { preconditionFailure("libcrypto is out of memory") } }
 
-    /// Computes the shared secret from two 32-byte keys. Returns `nil` if the public key would make it zero.
+    /// Computes the shared secret from two 32-byte keys. Returns `nil` if the public key would produce an all-zero secret.
     static func x25519(_ privateKey: SecretBytes, _ publicKey: some Collection<UInt8>) -> SecretBytes? {
         let publicKey = Array(publicKey)
         guard privateKey.count == 32, publicKey.count == 32 else { return nil }
@@ -130,7 +130,7 @@ struct AESGCM: ~Copyable {
 
     /// - Parameters:
     ///   - nonce: 12 bytes that must never be reused.
-    ///   - output: Receives the ciphertext and then the tag. It may be the payload's own address. If encryption fails, it is filled with
+    ///   - output: Receives the ciphertext and then the tag. It may point to the payload. If encryption fails, `output` is filled with
     ///     zeros, which the receiver rejects.
     func seal(
         _ payload: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// The key for 65,536 frames in one direction, and the secret from which the next key is derived. See Handshake.md, "Frames".
+/// Holds the key for 65,536 consecutive frames in one direction, and the secret for deriving the next key. See Handshake.md, "Frames".
 ///
 /// `FrameSealer` and `FrameOpener` rotate keys based on the frame number alone. Earlier keys cannot be derived from later ones.
 final class FrameEpoch: Sendable, Redacted {
@@ -22,7 +22,7 @@ final class FrameEpoch: Sendable, Redacted {
         cipher = Lock(AESGCM(key: secret.expand(keyInfo("key", cluster)), encrypts: encrypts))
     }
 
-    /// Returns the epoch of frame `number`. The frame must not belong to an earlier epoch. O(1) for this epoch and the next.
+    /// Returns the epoch that contains frame `number`, which must not be an earlier epoch. O(1) if it is this epoch or the next.
     func reaching(_ number: UInt64) -> FrameEpoch {
         var epoch = self
         while number &- epoch.firstNumber >= Self.frameCount {
@@ -42,7 +42,7 @@ final class FrameEpoch: Sendable, Redacted {
     }
 
     /// Decrypts the ciphertext and tag that follow a frame's length field.
-    /// - Returns: `false` if the frame was modified or has another number, in which case `payload` must not be used.
+    /// - Returns: `false` if the frame was modified or was encrypted with a different number. `payload` must not be used in that case.
     func open(_ sealed: UnsafeRawBufferPointer, number: UInt64, to payload: UnsafeMutableRawPointer) -> Bool {
         withUnsafeBytes(of: UInt32(truncatingIfNeeded: sealed.count).bigEndian) { length in
             withNonce(number) { nonce in cipher.withLock { $0.open(sealed, nonce: nonce, authenticating: length, to: payload) } }

@@ -6,7 +6,7 @@ package struct HandshakeConfiguration: Sendable {
 
     package let cluster: String
     package let me: PeerID
-    /// The role that this process states when it dials. Only peers listen.
+    /// The role that this process declares when it dials. A listener is always a peer, because observers do not listen.
     package let role: PeerRole
     /// The supported wire versions. The highest version that both sides support is used.
     package let versions: ClosedRange<UInt16>
@@ -18,7 +18,7 @@ package struct HandshakeConfiguration: Sendable {
     let candidates: [Candidate]
     let isInsecure: Bool
 
-    /// A secret and the identifiers that refer to it in a hello.
+    /// A secret, together with the identifiers by which a hello refers to that secret.
     struct Candidate: Sendable {
         let secret: ClusterSecret
         let keyID: UInt64
@@ -63,7 +63,7 @@ package struct HandshakeConfiguration: Sendable {
     }
 }
 
-/// The nonce and the ephemeral key of one side of a handshake. They must never be reused.
+/// The nonce and the ephemeral key that one side uses in a handshake. They must never be reused.
 package struct HandshakeEntropy: Sendable, Redacted {
     /// 32 bytes.
     let nonce: [UInt8]
@@ -80,11 +80,11 @@ package struct HandshakeEntropy: Sendable, Redacted {
         return HandshakeEntropy(using: &generator, withKey: withKey)
     }
 
-    /// Draws from the given generator, which lets tests be reproducible.
+    /// Takes the random bytes from the given generator, so that tests can be reproducible.
     package init(using generator: inout some RandomNumberGenerator, withKey: Bool) {
         nonce = Self.randomBytes(from: &generator).withUnsafeBytes { Array($0) }
         privateKey = withKey ? Self.randomBytes(from: &generator) : nil
-        // An X25519 public key is the key agreement between the private key and the curve's base point (RFC 7748, section 6.1).
+        // To get an X25519 public key, run the key agreement on the private key and the curve's base point (RFC 7748, section 6.1).
         let publicKey = privateKey.flatMap { Cryptography.x25519($0, [9] + [UInt8](repeating: 0, count: 31)) }
         self.publicKey = publicKey?.withUnsafeBytes { Array($0) } ?? [UInt8](repeating: 0, count: 32)
     }
@@ -100,17 +100,17 @@ package struct HandshakeEntropy: Sendable, Redacted {
 
 /// The result of a successful handshake, from which the channel handler sets up the connection.
 package struct HandshakeResult: Sendable {
-    /// The remote peer's ID, which is authenticated unless the handshake was insecure. It can equal the local peer's ID, if this process
-    /// dialled itself or if the remote process runs on a cloned machine.
+    /// The remote peer's ID. It is authenticated unless the handshake was insecure. It equals the local peer's ID if this process dialled
+    /// itself, or if the remote process runs on a clone of this machine.
     package let peer: PeerID
     package let role: PeerRole
     package let version: UInt16
-    /// `nil` after an insecure handshake, so that publicly computable values cannot be mistaken for keys.
+    /// `nil` after an insecure handshake. Anyone could compute the keys of such a handshake, so they must not be used by mistake.
     package let frameKeys: FrameKeys?
     let firstFrame: UInt64
 }
 
-/// The initial 256-bit secrets from which the frame keys of each direction are derived.
+/// The initial 256-bit secret for each direction of a connection. The frame keys are derived from these secrets.
 package struct FrameKeys: Sendable, Redacted {
     package let dialerToListener: SecretBytes
     package let listenerToDialer: SecretBytes

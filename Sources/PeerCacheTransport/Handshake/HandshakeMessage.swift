@@ -15,7 +15,7 @@ package enum PeerRole: UInt8, Sendable, Hashable {
     case observer = 2
 }
 
-/// A bit set of frame encryption algorithms. A hello lists the supported ones, and the answer contains the chosen one or none.
+/// A bit set of frame encryption algorithms. The hello lists those that the dialer supports, and the answer selects at most one.
 package struct FrameCiphers: OptionSet, Sendable, Hashable {
     package var rawValue: UInt8
 
@@ -29,7 +29,7 @@ package enum HandshakeRefusal: UInt8, Sendable, Hashable {
     /// The listener does not know the key ID.
     case secret = 2
     case cluster = 3
-    /// The two sides have no version or no cipher in common.
+    /// The two sides have no version in common, or no cipher in common.
     case version = 4
     // The value 5 is reserved, because older protocol versions use it.
     /// The listener requires TLS, but the dialer does not use it.

@@ -1,10 +1,10 @@
-/// The key schedule, with which both sides derive a handshake's keys and MACs. The results match only if both saw the same messages.
+/// Derives a handshake's keys and MACs. The two sides get the same results only if they saw the same messages.
 ///
 /// ```
 /// th  = SHA-256(hello ‖ answer without its MAC)
 /// prk = HKDF-Extract(salt: hello's nonce ‖ answer's nonce, secret ‖ X25519 shared);   key(x) = HKDF-Expand(prk, info(x, cluster) ‖ th)
 /// ```
-/// `th` covers both messages, so downgrading the version, changing the expected ID or swapping in another message changes every key.
+/// `th` covers both messages. Every key changes if an attacker downgrades the version, alters the expected ID or replaces a message.
 struct HandshakeSchedule: Sendable, Redacted {
     private let transcript: [UInt8]
     private let pseudoRandomKey: SecretBytes

@@ -1,10 +1,10 @@
 package import PeerCacheCore
 
-/// The master key from which each cache derives its hashing secret. A cache hashes its cache keys with that secret, and the hashes and the
-/// member list decide which peers store an entry.
+/// The master key from which each cache derives its hashing secret. A cache hashes its keys with that secret. A key's hash and the member
+/// list together decide which peers store the entry.
 ///
-/// The master key is derived from the cluster name and the cluster's first secret. Rotating the secret does not change it, so no data
-/// moves.
+/// The master key is derived from the cluster name and the cluster's original secret. Rotating the secret does not change the master key,
+/// so no data has to move.
 package struct HashKey: Sendable, Redacted {
     private let secret: ClusterSecret
     /// A public identifier that reveals nothing about the key. Peers reject each other if their fingerprints differ.
@@ -12,10 +12,10 @@ package struct HashKey: Sendable, Redacted {
 
     /// - Parameters:
     ///   - hashKey: At least 16 bytes, or `nil` to use the cluster secret. If several secrets are configured, pass the cluster's original
-    ///     secret. With neither a secret nor a hash key, hashes depend only on the cluster name, so an attacker can choose keys that all
-    ///     map to one peer.
+    ///     secret. If there is neither a secret nor a hash key, the hashes depend only on the cluster name. An attacker can then choose
+    ///     keys that all map to one peer.
     ///   - cluster: The cluster name.
-    /// - Throws: ``SecurityConfigurationError`` if the hash key is too short, or is missing although there are several secrets.
+    /// - Throws: ``SecurityConfigurationError`` if `hashKey` is too short, or if it is `nil` and several secrets are configured.
     package init(_ hashKey: [UInt8]?, security: HandshakeSecurity, cluster: String) throws(SecurityConfigurationError) {
         try Cryptography.check()
         let root: ClusterSecret

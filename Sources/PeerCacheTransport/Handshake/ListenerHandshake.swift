@@ -24,17 +24,17 @@ package struct ListenerHandshake: Sendable {
         case ended
     }
 
-    /// - Parameter entropy: The source of randomness, which tests replace. It is called once, after the hello has passed the cheap checks.
+    /// - Parameter entropy: The source of randomness. Tests pass their own. It is called only if the hello passes ``refusal(of:)``.
     package init(_ configuration: HandshakeConfiguration, entropy: @escaping HandshakeEntropy.Source = HandshakeEntropy.system) {
         self.configuration = configuration
         self.entropy = entropy
     }
 
-    /// Whether answering requires a key agreement, which the caller must rate-limit.
+    /// Whether answering requires a key agreement. The caller must rate-limit key agreements.
     package var needsKeyAgreement: Bool { !configuration.isInsecure }
 
-    /// Runs the cheap checks, which need no X25519 work. Returns the rejection, or `nil` if the hello passes. Call this before the rate
-    /// limiter for key agreements, so that clients without a valid key ID cannot use up the limit.
+    /// Runs the cheap checks, which need no X25519 work. Returns the rejection, or `nil` if the hello passes. Call this before consulting
+    /// the rate limiter, so that clients without a valid key ID cannot use up the allowed key agreements.
     /// - Complexity: A few comparisons. It allocates only for a rejection.
     package func refusal(of bytes: [UInt8]) -> ListenerStep? {
         guard case .failure(let error) = validate(bytes) else { return nil }
@@ -43,7 +43,7 @@ package struct ListenerHandshake: Sendable {
 
     /// Answers a hello. A second call returns `.close`.
     /// - Parameter bytes: The 128 bytes received.
-    /// - Complexity: Two X25519 operations and six HMACs, or the same as ``refusal(of:)`` if the hello is rejected.
+    /// - Complexity: Two X25519 operations and six HMACs. A rejected hello costs only the checks in ``refusal(of:)``.
     package mutating func handle(hello bytes: [UInt8]) -> ListenerStep {
         let previousState = state
         state = .ended

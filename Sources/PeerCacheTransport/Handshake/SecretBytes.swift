@@ -67,7 +67,7 @@ package final class SecretBytes: @unchecked Sendable, Redacted {
 }
 
 extension Collection<UInt8> {
-    /// Compares the bytes with `secret` in a time that does not depend on where they differ.
+    /// Compares the bytes with `secret` in constant time. The duration does not reveal where they differ.
     func isEqual(inConstantTime secret: SecretBytes) -> Bool {
         secret.withUnsafeBytes { secret in
             count == secret.count && zip(self, secret).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0

@@ -15,11 +15,11 @@ internal import Darwin
 package struct AddressResolutionError: Error, Sendable, CustomStringConvertible {
     package let host: String
     package let reason: String
-    /// Whether the name servers responded that the name does not exist or has no records, as opposed to failing.
+    /// `true` if the name servers reported that the name does not exist or has no records. `false` if the lookup itself failed.
     package let isNameUnknown: Bool
     package var description: String { "cannot resolve \"\(host)\": \(reason)" }
 
-    /// The addresses of the other names in the same lookup, which were resolved successfully.
+    /// The addresses that the same lookup found for other names.
     package var found: [PeerAddress] = []
 
     package init(host: String, reason: String, isNameUnknown: Bool) {
@@ -32,11 +32,11 @@ package struct AddressResolutionError: Error, Sendable, CustomStringConvertible 
 }
 
 /// Resolves host names for discovery and binding. The system's resolver can block for half a minute, so lookups run concurrently on a
-/// dedicated thread pool, and names that are not resolved in time are omitted.
+/// dedicated thread pool. Names that are not resolved in time are omitted.
 package enum AddressResolver {
     package typealias LookUp = @Sendable (_ host: String, _ port: UInt16) throws -> [PeerAddress]
 
-    /// The timeout for one resolution, including a service's SRV records and all their targets.
+    /// The timeout for one resolution. For a service, it covers the lookup of the SRV records and of all their targets.
     package static let lookupTimeout = Duration.seconds(5)
     private static let servicesMax = 1024
     private static let threads = {
@@ -83,8 +83,8 @@ package enum AddressResolver {
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
-    /// Runs the blocking `work` for each input on the thread pool, unless `known` already supplies the result. Returns the results in input
-    /// order, with `nil` for any that timed out.
+    /// Runs the blocking `work` on the thread pool for each input. Inputs for which `known` returns a result are skipped. Returns the
+    /// results in input order, with `nil` for each input that timed out.
     private static func runConcurrently<Input: Sendable, Output: Sendable>(
         _ inputs: [Input], until deadline: ContinuousClock.Instant, known: (Input) -> Output? = { _ in nil },
         _ work: @escaping @Sendable (Input) throws -> Output
@@ -95,7 +95,7 @@ package enum AddressResolver {
         let (stream, continuation) = AsyncStream.makeStream(of: (Int, Result<Output, any Error>).self)
         for (index, input) in inputs.enumerated() where results[index] == nil {
             threads.submit { _ in
-                // Skip the work after the deadline, because the caller is no longer waiting.
+                // If the deadline has passed, skip the work, because the caller is no longer waiting.
                 if ContinuousClock.now < deadline { continuation.yield((index, Result { try work(input) })) }
             }
         }
@@ -162,7 +162,7 @@ package enum AddressResolver {
         return found
     }
 
-    /// Returns the local address of the route to `destination`. It connects a UDP socket, which looks up the route but sends nothing.
+    /// Returns the local address that the system would use to reach `destination`. Connecting a UDP socket finds it without sending data.
     package static func localHost(towards destination: PeerAddress, group: any EventLoopGroup) async -> String? {
         guard let remote = try? SocketAddress(ipAddress: destination.host, port: Int(max(destination.port, 1))) else { return nil }
         let bootstrap = DatagramBootstrap(group: group).channelInitializer { $0.eventLoop.makeCompletedFuture(.success($0.closeOnExec())) }

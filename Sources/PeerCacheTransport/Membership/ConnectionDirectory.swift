@@ -5,8 +5,8 @@ internal import PeerCacheMembership
 package final class ConnectionDirectory: Sendable {
     private struct State {
         var byID: [ConnectionID: PeerConnection] = [:]
-        /// Each peer's connections, preferred first. There are briefly two if both sides dialled. Observers are excluded, so that a request
-        /// for a member never reaches an observer with the same ID.
+        /// The connections to each peer, with the preferred one first. If both sides dialled, there are two for a short time. Observers are
+        /// excluded, so that a request for a member never reaches an observer with the same ID.
         var byPeer: [PeerID: [PeerConnection]] = [:]
         /// Each peer's preferred connection, sorted by peer ID. Broadcasts iterate over this array. Lookups use it too, because searching a
         /// small array is faster than a hash table lookup.
@@ -17,7 +17,7 @@ package final class ConnectionDirectory: Sendable {
         var disconnectedAt: [PeerID: Int64] = [:]
     }
     private let state = Lock(State())
-    /// Signalled when a connection is added. The transport also signals it for other changes to the connections and the member list.
+    /// Signalled when a connection is added. The transport also signals it when a connection or the member list changes in other ways.
     let changes: ChangeSignal
 
     package init(changes: ChangeSignal = ChangeSignal()) { self.changes = changes }
@@ -30,7 +30,7 @@ package final class ConnectionDirectory: Sendable {
         }
     }
 
-    /// Returns when the member lost its connection, in monotonic nanoseconds, or `nil` if it is connected or is not a member.
+    /// Returns the time at which a member lost its connection, in monotonic nanoseconds. `nil` if the peer is connected or not a member.
     package func disconnectedSince(_ peer: PeerID) -> Int64? { state.withLock { $0.byPeer[peer] == nil ? $0.disconnectedAt[peer] : nil } }
 
     /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
@@ -47,13 +47,13 @@ package final class ConnectionDirectory: Sendable {
     /// Returns one connection for each connected peer, sorted by peer ID. O(1).
     package func all() -> [PeerConnection] { state.withLock { $0.all } }
 
-    /// All connections, including duplicates and those of observers. O(connections).
+    /// All connections, including duplicates and connections from observers. O(connections).
     var everyConnection: [PeerConnection] { state.withLock { Array($0.byID.values) } }
 
     /// The number of open connections to a peer, including those that have been replaced and are still draining. O(connections).
     package func connectionCount(to peer: PeerID) -> Int { state.withLock { $0.byID.values.count { $0.peer == peer } } }
 
-    /// The number of unencrypted connections, including those of observers. O(connections).
+    /// The number of unencrypted connections, including connections from observers. O(connections).
     package var plainCount: Int { state.withLock { $0.byID.values.count { $0.isPlain } } }
 
     package var observerCount: Int { state.withLock { $0.byID.values.count { $0.role == .observer } } }

@@ -30,10 +30,11 @@ final class MembershipDriver: Sendable {
         }
     }
 
-    /// Starts the search for other members. Returns once the search has started, or without starting it if the event loop has shut down.
+    /// Starts the search for other members, and returns when it has started. Does nothing if the event loop has been shut down.
     func join() async { _ = await loop.perform { self.step(.command(.join)) } }
 
-    /// Stops the machine, announcing `left` if `isLeaving` is set. No events follow. Returns `false` if the loop has been shut down.
+    /// Stops the machine, so that no more events follow. If `isLeaving` is set, it first announces that this peer has left. Returns `false`
+    /// if the event loop has been shut down.
     func finish(isLeaving: Bool) async -> Bool {
         await loop.perform {
             if isLeaving { self.step(.command(.stopped)) }

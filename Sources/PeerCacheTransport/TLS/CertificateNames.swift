@@ -1,4 +1,4 @@
-/// The DNS names that are accepted in peer certificates, such as `shop.internal`, or `*.shop.internal` where `*` matches one label.
+/// The DNS names that are accepted in peer certificates, such as `shop.internal` or `*.shop.internal`. A `*` matches one label.
 package struct CertificateNames: Sendable {
     package static let countMax = 1024
     private let names: Set<String>

@@ -11,7 +11,7 @@ internal import Foundation
 #endif
 #endif
 
-/// The settings of `.mutualTLS`, which are the paths of the PEM files and the names accepted in peer certificates.
+/// The settings of `.mutualTLS`: the paths of the PEM files, and the names that are accepted in peer certificates.
 package struct CertificateFiles: Sendable {
     package var certificate: String
     package var key: String
@@ -55,7 +55,7 @@ package final class MutualTLS: Sendable {
         state = Lock(State(contents: contents, context: try contents.context(files, logger)))
     }
 
-    /// Reloads the files periodically until cancelled. Reading them for each new connection could block an event loop.
+    /// Reloads the files periodically until cancelled. They are not read for each new connection, because that could block an event loop.
     package func reloadPeriodically() async { while (try? await ClusterClock.sleep(for: reloadInterval)) != nil { reload() } }
 
     /// Reloads the files if they have changed. Open connections are not affected. If a file is invalid, the next reload tries again,
@@ -79,14 +79,14 @@ package final class MutualTLS: Sendable {
         }
     }
 
-    /// Adds handlers that encrypt the channel and drop all inbound data until the remote certificate is accepted. Add the frame handler
-    /// after them. Must be called on the event loop.
+    /// Adds the handlers that encrypt the channel. They drop all inbound data until the remote certificate is accepted. Add the frame
+    /// handler after them. Must be called on the event loop.
     /// - Parameter allowsKeyAgreement: The listener's rate limiter. Returns whether a client at this IP address may start a handshake now.
     func secure(_ channel: any Channel, isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool = { _ in true }) throws {
         let context = state.withLock { $0.context }
         let pipeline = channel.pipeline.syncOperations
         try pipeline.addHandler(TLSPreface(isDialer: isDialer, allowsKeyAgreement: allowsKeyAgreement))
-        // NIOSSL's host name check is not used, because peers dial by address and both sides must check names. `CertificateGate` does that.
+        // `CertificateGate` replaces NIOSSL's host name check, because peers dial by address and both sides must check names.
         if isDialer {
             try pipeline.addHandler(NIOSSLClientHandler(context: context, serverHostname: nil))
         } else {
@@ -108,7 +108,7 @@ private struct PEMContents: Equatable {
 
     private static func read(_ path: String, _ subject: String) throws(SecurityConfigurationError) -> [UInt8] {
         let bytes: [UInt8]
-        // The PEM parser skips a block whose first line begins with a byte-order mark. Concatenated files can have several marks.
+        // Remove all byte-order marks, because the PEM parser skips a block that begins with one. Concatenated files can have several.
         do { bytes = try SmallFile.readText(path).replacing("\u{FEFF}".utf8, with: []) } catch {
             throw SecurityConfigurationError(
                 message: "security: \(subject) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file")
@@ -140,7 +140,7 @@ private struct PEMContents: Equatable {
         var rest = certificate[oid.upperBound...]
         let derTrue: [UInt8] = [0x01, 0x01, 0xff]
         if rest.starts(with: derTrue) { rest = rest.dropFirst(derTrue.count) }  // Skip the extension's `critical` flag.
-        // The CA flag is inside a SEQUENCE inside an OCTET STRING, each of which has a two-byte header.
+        // The CA flag is nested in an OCTET STRING and then a SEQUENCE. Skip their headers, which have two bytes each.
         return rest.dropFirst(4).starts(with: derTrue)
     }
 
@@ -157,7 +157,7 @@ private struct PEMContents: Equatable {
         var configuration = TLSConfiguration.makeServerConfigurationWithMTLS(
             certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(privateKey), trustRoots: .certificates(anchors))
         configuration.minimumTLSVersion = .tlsv13
-        // The protocol has its own goodbye, so do not wait for a TLS close notification, which an unresponsive peer never sends.
+        // Do not wait for a TLS close notification, because an unresponsive peer never sends one. Our protocol has its own goodbye.
         configuration.shutdownTimeout = .zero
         let context: NIOSSLContext
         do { context = try NIOSSLContext(configuration: configuration) } catch {

@@ -1,16 +1,16 @@
 internal import NIOCore
 internal import PeerCacheMembership
 
-/// An error that the TLS handlers fire if the remote end is not a peer of this cluster, or rejects this peer.
+/// An error that the TLS handlers fire if the remote end does not belong to this cluster, or if the remote end rejects this peer.
 struct TLSRejection: Error {
     let reason: ForeignReason
 }
 
-/// The bytes with which peers detect and report that only one of them uses TLS.
+/// The bytes used to detect and report that only one side of a connection uses TLS.
 enum Preface {
     /// The first byte of a TLS handshake record.
     static let tls: UInt8 = 0x16
-    /// A fatal `protocol_version` alert, with which a peer without TLS responds to a TLS client.
+    /// A fatal `protocol_version` alert. A peer that does not use TLS sends it in response to a TLS client.
     static let alert: [UInt8] = [0x15, 3, 3, 0, 2, 2, 70]
 }
 
@@ -54,7 +54,7 @@ final class TLSPreface: ChannelInboundHandler {
     }
 }
 
-/// Drops all inbound data until the name in the remote certificate is accepted, because the TLS handler verifies only the chain.
+/// Checks the name in the remote certificate, because the TLS handler verifies only the chain. Inbound data is dropped until then.
 final class CertificateGate: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
@@ -88,8 +88,8 @@ final class CertificateGate: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) { if isOpen { context.fireChannelRead(data) } }
 
-    /// Ignores unclean TLS shutdowns, so that a closed connection looks the same as without TLS. Frames are length-prefixed, so truncation
-    /// is detected without a TLS close notification.
+    /// Ignores unclean TLS shutdowns, so that a closed connection is reported in the same way with and without TLS. We do not need the TLS
+    /// close notification to detect truncation, because frames are length-prefixed.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         switch error {
         case NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])): break

@@ -2,7 +2,7 @@ import Foundation
 import PeerCacheTestTools
 import SharedWireSamples
 
-/// Writes the seed corpus: valid messages for the decoder targets, and random bytes for targets that generate their own messages.
+/// Writes the seed corpus. The decoder targets get valid messages. Targets that generate their own messages get random bytes.
 enum FuzzCorpus {
     static func write(to folder: URL) throws {
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)

@@ -37,8 +37,8 @@ struct FuzzRandom: RandomNumberGenerator {
             counter &+= 1
             return counter
         }
-        // Most random numbers only choose among a few cases, so consume just one byte of input and repeat it to fill the 64-bit result. The
-        // byte 0xFF is an escape code, which means that all 64 bits follow in the input.
+        // Most random numbers only choose among a few cases, so one byte of input is enough. That byte is repeated to fill the 64-bit
+        // result. The byte 0xFF is an escape code, which means that all 64 bits follow in the input.
         let first = input.byte()
         return first == 0xFF ? input.number() : UInt64(first) &* 0x0101_0101_0101_0101
     }

@@ -50,8 +50,8 @@ enum FuzzTarget: UInt8, CaseIterable {
         roundTrip(messages.filter { if case .unknownRequest = $0 { false } else { true } })
     }
 
-    /// Parses a value in both `getMany` formats, as a list of keys and as a list of items. Both parsers must cope with arbitrary bytes,
-    /// because a sender can put anything in the value.
+    /// Parses a value in both `getMany` formats: first as a list of keys, then as a list of items. Both parsers must cope with arbitrary
+    /// bytes, because a sender can put anything in the value.
     private static func checkMany(_ value: [UInt8]) {
         value.withUnsafeBytes { value in
             if let keys = WireKeys(value) {
@@ -102,7 +102,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         frame(payload)
     }
 
-    /// Checks that a stream yields the same frames and the same error however it is split into reads.
+    /// Checks that a stream always yields the same frames and the same error, no matter how it is split into reads.
     private static func splitter(_ input: FuzzInput) {
         var input = input
         let cuts = input.bytes(16), stream = input.remaining
@@ -167,8 +167,8 @@ enum FuzzTarget: UInt8, CaseIterable {
         }
     }
 
-    /// Feeds headers, chunks, cancellations and timeouts in any order, and checks that each assembled value has the right ID and respects
-    /// the size limit.
+    /// Feeds headers, chunks, cancellations and timeouts to a `ValueAssembly` in any order. Checks that each assembled value has the right
+    /// ID and respects the size limit.
     private static func assembly(_ input: FuzzInput) {
         var input = input
         var limits = ConnectionLimits()

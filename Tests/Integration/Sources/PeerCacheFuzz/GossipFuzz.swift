@@ -2,7 +2,8 @@ import PeerCacheCore
 internal import PeerCacheMembership
 import SharedWireSamples
 
-/// Feeds decoded messages and connection events to a `GossipMachine` in any order, and checks its limits and its own member record.
+/// Feeds decoded messages and connection events to a `GossipMachine` in any order. Checks the machine's limits and the member record that
+/// it keeps for itself.
 enum GossipFuzz {
     private static let me = PeerID(high: 0xA0, low: 3)
 

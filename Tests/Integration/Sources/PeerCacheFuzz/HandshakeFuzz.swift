@@ -1,7 +1,8 @@
 import PeerCacheCore
 import PeerCacheTransport
 
-/// Feeds reordered and corrupted handshake messages to both roles. Neither may trap or accept a party that lacks the secret.
+/// Feeds reordered and corrupted handshake messages to a dialer and a listener. They must not trap, and must not accept a party that lacks
+/// the secret.
 enum HandshakeFuzz {
     private static let dialerID = PeerID(high: 1, low: 2), listenerID = PeerID(high: 3, low: 4)
 

@@ -1,7 +1,8 @@
 import NIOCore
 import PeerCacheRedis
 
-/// Checks that the RESP parser uses bounded memory and yields the same commands and error however the input is split into reads.
+/// Checks that the RESP parser uses bounded memory. The parser must also yield the same commands and the same error, no matter how the
+/// input is split into reads.
 enum RespFuzz {
     private static var limits: RespParser.Limits {
         var limits = RespParser.Limits()
@@ -34,8 +35,8 @@ enum RespFuzz {
                     found.append([])
                 }
             } catch { return found + [Array(error.reason.utf8)] }
-            // Check that the buffer stays bounded. It may hold one command with its headers, the header that follows, and the bytes of one
-            // read per oversized argument.
+            // Check that the buffer stays bounded. It may hold one command with its headers, plus the next header. For each oversized
+            // argument, it may also hold the bytes of one read.
             require(!parser.isWithinCommand || input.readableBytes <= 512 + 5 * count, "holds \(input.readableBytes) bytes")
         }
         return found

@@ -2,14 +2,15 @@ import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// Feeds one peer valid and corrupted slot messages in any order: takeover requests, seals, transfer batches, digests and their responses.
+/// Feeds valid and corrupted slot messages to one peer in any order. The messages are takeover requests, seals, transfer batches, digests
+/// and their responses.
 ///
 /// The peer must not trap, and its memory and pending requests must stay bounded. A stamp that is too high to be accepted must not raise an
 /// eviction watermark.
 struct SlotsFuzz {
     private static let peers = (1...4).map { PeerID(high: UInt64($0), low: UInt64($0) << 32 | 7) }
     private static let start: UInt64 = 1_700_000_000_000
-    /// The slots in which the test keys are stored. Messages also name other, empty slots.
+    /// The slots in which the test keys are stored. Messages also refer to other slots, which are empty.
     private static let slots = (0..<4).compactMap { Slot(index: $0) }
     private static let quorumSizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)
     private static let storeBytes = 2 << 20
@@ -214,7 +215,7 @@ struct SlotsFuzz {
 
     // MARK: Message generation
 
-    /// Passes the message to `read` intact, corrupted, truncated, or replaced by random bytes.
+    /// Passes the message to `read`. The message may first be corrupted, truncated or replaced by random bytes.
     private func mutated<Result>(_ bytes: [UInt8], _ random: inout FuzzRandom, _ read: (UnsafeRawBufferPointer) -> Result) -> Result {
         var bytes = bytes
         switch random.next() % 4 {
