@@ -71,8 +71,8 @@ extension Cluster {
 
     /// Returns the deadline of a multi-key call that began at `start`, in monotonic nanoseconds.
     ///
-    /// Large calls get more time, because the batches for each owner are sent one after another. A call gets one `callTimeout` per
-    /// ``WireLimits/keysMax`` keys. It gets one per 8 MiB instead if that adds up to more time.
+    /// Large calls get more time, because the batches for each owner are sent one after another. A call gets one `callTimeout` for every
+    /// ``WireLimits/keysMax`` keys or for every 8 MiB, whichever gives more time.
     package func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
         let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
         return start + callTimeout * Int64(extraTimeouts + 1)

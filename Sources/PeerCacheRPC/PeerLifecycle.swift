@@ -6,8 +6,8 @@ package final class PeerLifecycle: Sendable {
         /// The peer is not listening yet. Either `run()` has just been called, or the peer is restarting with a new ID.
         case starting
         /// The peer is listening, but is still looking for other peers. (An observer only needs to find one peer that holds slots.)
-        /// Operations wait during this phase, because other peers would not see their writes. They all time out at `deadline`, a monotonic
-        /// time that is one `requestTimeout` after the first operation began to wait.
+        /// Operations wait during this phase, because other peers would not see their writes. All waiting operations time out at
+        /// `deadline`, which is a monotonic time. The deadline is one `requestTimeout` after the first operation began to wait.
         case discovering(PeerTransport, deadline: Int64?)
         /// The peer has joined its cluster.
         case running(PeerTransport)

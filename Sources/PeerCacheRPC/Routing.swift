@@ -22,14 +22,14 @@ package final class Routing: Sendable {
 
     package func isOwned(_ hash: UInt64) -> Bool { myIndex != nil && placement.ownerIndex(hash: hash) == myIndex }
 
-    /// Returns whether this peer is a replica of the slot for caches with the given number of copies, in O(copies).
+    /// Returns whether this peer is one of the slot's first `copies` replicas. This is O(ranks in the placement).
     package func isReplica(_ slot: Slot, copies: Int) -> Bool { myIndex.map { placement.isReplica($0, of: slot, copies: copies) } ?? false }
 
     /// Returns the key's replicas, starting with the owner. A small cluster may have fewer than `copies`.
     package func replicas(_ hash: UInt64, copies: Int) -> [PeerID] { placement.peers(of: Slot(hash: hash), copies: copies) }
 }
 
-/// Holds the current `Routing`. Membership changes replace it off the hot path, and requests read it under a briefly held lock.
+/// Holds the current `Routing`. A membership change replaces it off the hot path. Requests only hold a lock briefly to read it.
 package final class RoutingTable: Sendable {
     private let current: Lock<Routing>
     private let changes: ChangeSignal

@@ -1,6 +1,6 @@
-// This module serves a peer's caches over the Redis protocol. `RedisPort` accepts connections and gives each one a `RedisHandler`, which
-// parses commands with `RespParser` and has its `Session` look them up in the `CommandTable`. `KeyRunner` executes single-key commands and
-// reads, and `AtomicRunner` executes transactions, scripts and multi-key writes. Both access the caches through `KeyStore`.
+// This module serves a peer's caches over the Redis protocol. `RedisPort` accepts connections and gives each one a `RedisHandler`. The
+// handler parses commands with `RespParser`, and its `Session` looks them up in the `CommandTable`. `KeyRunner` executes reads and
+// single-key commands. `AtomicRunner` executes transactions, scripts and multi-key writes. Both access the caches through `KeyStore`.
 
 internal import Logging
 internal import NIOCore
@@ -48,7 +48,7 @@ public final class RedisPort: Service, Sendable {
     private let port: Int
     private let server: RedisServer
     private let state = Lock(State())
-    /// The tasks of commands that cannot be answered immediately, such as those that involve other peers.
+    /// The tasks that run the commands that cannot be answered immediately, for example because they involve other peers.
     private let tasks = TaskOwner(countMax: 65_536)
 
     /// Validates the settings and registers the caches. The port is not opened until you call ``run()``.

@@ -18,14 +18,14 @@ package struct RedisAddress: Sendable, Hashable {
         case _ where scheme.contains("sentinel"): throw Self.invalidURL("names Sentinels: \(Self.singleServerAdvice)")
         case _ where scheme.contains("cluster"): throw Self.invalidURL("names a cluster: \(Self.singleServerAdvice)")
         case "unix", "redis+unix", "redis+socket": throw Self.invalidURL("names a Unix domain socket: use a TCP port")
-        // No part of a malformed URL is quoted, because any part may be the password.
+        // Errors never quote a malformed URL, because any part of it may be the password.
         default: throw Self.invalidURL("has an unknown scheme")
         }
         var rest = url[colon.upperBound...]
         guard !rest.contains("?"), !rest.contains("#") else {
             throw Self.invalidURL("has options after ? or #, which are not supported (in a password, escape them as %3F and %23)")
         }
-        // Split at the last "@", because an unescaped password may contain more of them.
+        // Split at the last "@", because an unescaped password may itself contain "@".
         if let at = rest.lastIndex(of: "@") {
             let login = rest[..<at]
             rest = rest[rest.index(after: at)...]
@@ -36,7 +36,8 @@ package struct RedisAddress: Sendable, Hashable {
                 // Like redis-cli, treat credentials without a colon as a password.
                 password = try Self.percentDecoded(login)
             }
-            // Templates produce "redis://:@host" when there is no password. A named user logs in even with an empty one.
+            // URL templates produce "redis://:@host" if there is no password, so treat that as no login. If the URL names a user, log in
+            // even if the password is empty.
             if user == nil, password == "" { password = nil }
         }
         if let slash = rest.firstIndex(of: "/") {

@@ -27,12 +27,12 @@ package final class RedisConnection: Sendable {
             channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(replies) }
         }
         let channel = try await bootstrap.connect(host: address.host, port: address.port).get()
-        // Discard unsent data on close. If it were delivered later, it would be older than other peers' writes.
+        // Discard unsent data on close. If it arrived later, it could overwrite newer writes from other peers.
         try? await (channel as? any SocketOptionProvider)?.setSoLinger(linger(l_onoff: 1, l_linger: 0)).get()
         return RedisConnection(channel, replies)
     }
 
-    /// Sends commands and returns their replies. Cancellation closes the connection, because replies could no longer be matched up.
+    /// Sends commands and returns their replies. Cancellation closes the connection, because later replies could not be matched to callers.
     package func send(_ commands: RedisCommands) async throws -> [RedisReply] {
         if commands.count == 0 { return [] }
         return try await withTaskCancellationHandler {
@@ -83,7 +83,7 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
         var done: [Waiter] = []
-        // Waiters that were dequeued before a parse error have valid replies, and nothing else would resume them.
+        // Resume the dequeued waiters even after a parse error. Their replies are valid, and nothing else would resume them.
         defer { for waiter in done { waiter.continuation.resume(returning: waiter.replies) } }
         do {
             try state.withLock { state in

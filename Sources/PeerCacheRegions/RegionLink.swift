@@ -1,7 +1,7 @@
 package import PeerCacheEngine
 
-/// Sends invalidations for this peer's writes to one other region. It connects through an observer of that region's cluster, which finds
-/// the keys' owners, follows membership changes, and reconnects automatically.
+/// Sends invalidations for this peer's writes to one other region. The link connects through an observer of that region's cluster. The
+/// observer finds the keys' owners, follows membership changes, and reconnects automatically.
 package final class RegionLink: Sendable {
     package let name: String
     private let cluster: Cluster
@@ -13,10 +13,10 @@ package final class RegionLink: Sendable {
         /// The keys to invalidate. If the outbox overflows during a long outage, whole caches are cleared in the other region instead.
         var outbox: Outbox
         var remote: RemoteRegion? { observer.map { RemoteRegion(cluster: $0.cluster) } }
-        /// The buckets to invalidate, for writes whose individual keys are not known.
+        /// The buckets to invalidate. A whole bucket is invalidated if it is not known which of its keys were written.
         var dirtyBuckets = DirtyBuckets()
         var batchesInFlight = 0, keysInFlight = 0
-        /// Whether the region has not responded recently. While it is down, only one batch is sent at a time.
+        /// Whether the region is down, meaning that it has not responded recently. If so, only one batch is sent at a time.
         var isDown = true
         var nextTryAt: Int64 = 0
         var isProbing = false
@@ -27,7 +27,7 @@ package final class RegionLink: Sendable {
         /// The duration and end time of the most recent outage, in milliseconds. Only outages of several seconds count.
         var lastOutage: (length: Int64, ended: Int64) = (0, 0)
 
-        /// Records the outcome of a request. A single failure does not mark the region as down, because only one owner may have died.
+        /// Records the outcome of a request. One failure does not mark the region as down, because the cause may be a single dead owner.
         /// - Returns: Whether the region's reachability has changed and should be logged.
         mutating func recordOutcome(_ didRespond: Bool, at now: Int64) -> Bool {
             let wasDown = isDown
@@ -46,7 +46,7 @@ package final class RegionLink: Sendable {
             return isDown != wasDown
         }
 
-        /// Returns how far the other region's databases may lag. After an outage, catching up may take as long as the outage lasted.
+        /// Returns how far the other region's databases may lag. After an outage, they may need as long to catch up as the outage lasted.
         func backlog(at now: Int64) -> Int64 {
             let length = min(lastOutage.length, DirtyBuckets.maxRepeatDelay)
             return now < lastOutage.ended + length ? length : 0
@@ -57,7 +57,8 @@ package final class RegionLink: Sendable {
     /// The tasks that send written values after the keys have been invalidated. A value is skipped if the task limit has been reached.
     private let valueTasks = Lock(TaskOwner(countMax: RegionLink.maxValueTasks))
     private static let maxValueTasks = 16_384
-    /// The limit on attempts to send a value. After a slot changes owners, the other region may report conflicts for up to 30 seconds.
+    /// The maximum number of attempts to send a value. It is high because the other region may report conflicts for up to 30 seconds after
+    /// a slot changes owners.
     private static let maxValueAttempts = 40
     /// The maximum number of batches in flight, and of keys in those batches.
     private static let maxBatchesInFlight = 1024, maxKeysInFlight = 4096
@@ -66,7 +67,7 @@ package final class RegionLink: Sendable {
     private static let probeInterval: Int64 = 1_000
     private static let outageThreshold: Int64 = 3_000
     private static let warningDelay: Int64 = 10_000
-    /// An invalidation that takes more milliseconds than this to deliver is repeated later, because the databases may be lagging too.
+    /// If delivering an invalidation takes longer than this many milliseconds, it is repeated later. The databases may be lagging too.
     private static let lateThreshold: Int64 = 2_000
 
     package init(
@@ -271,7 +272,7 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// Sends a written value after the other region has acknowledged the key's invalidation, unless that region has a competing write.
+    /// Sends a written value, unless the other region has a competing write. That region has already acknowledged the invalidation.
     private func sendValue(
         _ change: Outbox.Change, of cache: UntypedCache, after response: RegionResponse, _ observer: RemoteRegion
     ) async {
@@ -305,7 +306,7 @@ package final class RegionLink: Sendable {
                 let delivered = batch.without(undelivered.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
                 _ = state.outbox.acknowledge(delivered)
                 let delay = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
-                // Database replication may be as late as this batch, so the other region could reload old data. Invalidate again later.
+                // Database replication may be delayed too, so the other region could reload old data. Invalidate again later.
                 if delay > Self.lateThreshold { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now) }
             case .buckets:
                 if undelivered == nil {
@@ -327,7 +328,7 @@ package final class RegionLink: Sendable {
         )
     }
 
-    /// Returns the value that `change` wrote. Returns `nil` if the key has a new owner or value, or if the value exceeds one frame.
+    /// Returns the value that `change` wrote, or `nil` if it does not fit in one frame or if the key's owner or value has changed.
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
         guard cluster.routing.isOwned(change.hash), let found = cache.storedValue(change.hashedKey), found.stamp <= change.stamp,
             found.bytes.readableBytes <= WireLimits.chunkBytes

@@ -4,10 +4,10 @@ internal import PeerCacheEngine
 enum RegionResponse: Hashable, Sendable {
     /// The owner did not acknowledge the request.
     case none
-    /// The owner has dropped any older value, or stored the value that was sent. The stamp is the key's latest known stamp in that region,
-    /// or zero if the cache there does not accept values.
+    /// The owner has dropped any older value, or has stored the value that was sent. The stamp is the key's latest known stamp in the other
+    /// region. It is zero if that region's cache does not accept values.
     case done(Stamp)
-    /// The owner has dropped any older value. However, the other region may have its own write of the key that it has not sent yet.
+    /// The owner has dropped any older value. However, the other region may also have written the key, and not sent that write yet.
     case possibleConflict(Stamp)
     /// The key's latest known stamp has changed since the previous response.
     case stampChanged
@@ -27,7 +27,8 @@ enum RegionResponse: Hashable, Sendable {
 
     /// Decides whether to send the value. If both regions wrote the key, both must drop it and reload it from the database. The value is
     /// therefore sent only if the other region reports no competing write and this region still has the value.
-    /// - Parameter hasValue: Whether this region still has the value after the response arrived. A competing write may have invalidated it.
+    /// - Parameter hasValue: Whether this region still has the value now that the response has arrived. A competing write may have
+    ///   invalidated the value in the meantime.
     func next(hasValue: Bool) -> Step {
         switch self {
         case .done(let seen) where seen > .zero && hasValue: .sendValue(seen: seen)

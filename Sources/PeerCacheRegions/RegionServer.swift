@@ -1,6 +1,6 @@
 package import PeerCacheEngine
 
-/// Serves invalidations from other regions, and accepts the unsent invalidations that leaving members of this region hand off.
+/// Serves invalidations from other regions. It also takes over the unsent invalidations of a member that is leaving this region.
 package struct RegionServer: Plugin {
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -75,7 +75,7 @@ package struct RegionServer: Plugin {
         guard placement == current else { return reply.send(.notOwner(placement: current)) }
         callers.start(reply) {
             await drop(buckets)
-            // If the placement has changed, a new member may have fetched these buckets before they were dropped.
+            // Check the placement again. If it has changed, a new member may have fetched these buckets before they were dropped.
             let digest = self.cluster.routing.digest
             if placement == digest { reply.send(.ok) } else { reply.send(.notOwner(placement: digest)) }
         }

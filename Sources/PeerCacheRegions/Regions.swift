@@ -53,7 +53,7 @@ package final class Regions: Plugin, WriteObserver {
     package func replicated(_ hash: UInt64) { recent.withLock { $0.insert(BucketIndex(hash: hash)) } }
 
     package func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool) {
-        // Every member receives an observer's removal, so only the owner of the first slot forwards it.
+        // An observer sends its removals to every member. To avoid duplicates, only the owner of the first slot forwards them.
         guard crossesRegions(cache), !isRelayed || cluster.routing.isOwned(0) else { return }
         for link in links {
             if let tags { link.removed(tags, from: cache, upTo: stamp) } else { link.cleared(cache.index, upTo: stamp) }
@@ -61,8 +61,8 @@ package final class Regions: Plugin, WriteObserver {
     }
 
     /// Invalidates the buckets that a dead owner recently wrote, because the owner may have died before notifying the other regions. Every
-    /// replica does this, because the new owner is not enough. A new owner that has just joined has not seen those writes, and the old
-    /// owner may also have died after it handed off its slots.
+    /// replica does this, not just the new owner. The new owner may have joined too recently to have seen those writes. It is also possible
+    /// that the old owner died after it had handed off its slots.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
         let pending = recent.withLock { recent in
             for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }

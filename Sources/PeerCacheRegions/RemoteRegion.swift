@@ -59,7 +59,6 @@ struct RemoteRegion: Sendable {
         return true
     }
 
-    /// Probes up to three random members, and returns whether any of them responds.
     func probe() async -> Bool {
         let members = cluster.routing.reachableMembers.shuffled().prefix(3)
         return await withTaskGroup(of: Bool.self) { group in
@@ -73,7 +72,7 @@ struct RemoteRegion: Sendable {
 
     private static let roundsMax = 5
 
-    /// Calls `send` with the current placement digest. Tries up to `roundsMax` times if `send` fails or the placement changes meanwhile.
+    /// Calls `send` with the current placement digest, up to `roundsMax` times. It retries if `send` fails or the placement changes.
     private func untilMembersAgree(_ send: (UInt64) async -> Bool) async -> Bool {
         for _ in 0..<Self.roundsMax {
             let routing = cluster.routing

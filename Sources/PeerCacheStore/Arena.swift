@@ -3,7 +3,7 @@ internal import Synchronization
 
 /// The metadata of one 16 KiB page. It is protected by the lock of the shard that owns the page, or by the pool's lock.
 struct PageRecord {
-    /// The links of the list that contains this page: a size class's list, the pool or the decommitted pages. Zero ends the list.
+    /// The page's neighbours in a list, or zero at either end. The list belongs to a size class, the pool or the decommitted pages.
     var next: UInt32 = 0
     var previous: UInt32 = 0
     /// The first item in the page's free list, as `offsetInPage / 8`, or ``none`` if that list is empty. Never-used items are not listed.
@@ -129,8 +129,8 @@ struct Arena: ~Copyable {
             guard pool.freeCount > 0 || recommit(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
         }
-        // A lock-free reader may still be reading the page's old contents. If that reader sees any of the new contents, the fence ensures
-        // that it also sees the removal of the old contents.
+        // A lock-free reader may still be reading the page's old contents. The fence ensures that a reader that sees any new contents also
+        // sees that the old contents were removed.
         atomicMemoryFence(ordering: .acquiringAndReleasing)
         return page
     }
@@ -210,7 +210,7 @@ struct Arena: ~Copyable {
                 let page = pool.freeUnits
                 records.unlink(page, from: &pool.freeUnits)
                 if extentPages * Self.pageBytes >= PageSource.alignment {
-                    // Huge pages only have to be disabled for extents of 2 MiB, because smaller extents never use them.
+                    // Huge pages only have to be disabled in extents of 2 MiB. Smaller extents never use huge pages.
                     let start = (Int(page) - 1) / extentPages * extentPages
                     source.forbidHugePages(base + (start + 1) * Self.pageBytes, min(extentPages, pool.committed - start) * Self.pageBytes)
                 }

@@ -2,8 +2,8 @@ package import PeerCacheCore
 
 /// A checksum of a bucket's entries, grouped by the age of their stamps. Replicas compare digests so that they need not list their keys.
 ///
-/// Each entry's key hash, stamp and kind are hashed to 32 bits with XXH3, and the hashes in each group are XORed. Digests are computed on
-/// demand. A peer compares only a few dozen slots per second, so this is cheaper than updating the checksums on every write.
+/// XXH3 reduces each entry's key hash, stamp and kind to 32 bits. The results within each group are XORed. Digests are computed on demand.
+/// This is cheaper than updating them on every write, because a peer compares only a few dozen slots per second.
 package struct BucketDigest: Hashable, Sendable {
     /// The number of recent time units that have a checksum of their own. A time unit covers 2¹⁶ ms of stamps, or about 66 seconds.
     package static let units = 8

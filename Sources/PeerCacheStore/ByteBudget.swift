@@ -17,7 +17,7 @@ struct ByteBudget: ~Copyable {
 
     func setLimit(_ bytes: Int) { limitBytes.store(bytes, ordering: .relaxed) }
 
-    /// The size of the largest value that can be stored. This is `limit / 8`, capped at what an entry's length field can represent.
+    /// The size of the largest value that can be stored. This is `limit / 8`, unless that would overflow an entry's length field.
     var valueBytesMax: Int { min(limit / 8, Int(EntryRef.contentBytesMax) - 4096) }
 
     var hasTooManyTombstones: Bool { tombstoneBytes.load(ordering: .relaxed) > limit / 20 }

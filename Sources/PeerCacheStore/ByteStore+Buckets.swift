@@ -17,9 +17,9 @@ package struct BucketSummary: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// Returns whether two replicas have different entries in this bucket. Older entries are ignored, because each replica may have evicted
-    /// any entry up to its own watermark. Only the time units after the higher watermark are compared, so replicas that evict often compare
-    /// only recent writes.
+    /// Returns whether two replicas have different entries in this bucket. Each replica may have evicted any entry up to its own watermark,
+    /// so only the time units after the higher of the two watermarks are compared. As a result, replicas that evict often compare only
+    /// their recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
         let local = digest.advanced(to: newest), others = other.digest.advanced(to: newest)
@@ -86,18 +86,18 @@ extension ByteStore {
         }
     }
 
-    /// Returns an upper bound for the stamp with which this store may have invalidated a key of a versioned cache.
+    /// Returns an upper bound on the stamp of a key's last invalidation in this store. The key belongs to a versioned cache.
     ///
-    /// An invalidation raises the eviction watermark, but so does merging data from other replicas. To keep the bound tight, this returns
-    /// the lower of the eviction watermark and the stamp of the cache's latest invalidation.
+    /// The eviction watermark is such a bound, because an invalidation raises it. However, merging data from other replicas raises it too.
+    /// To keep the bound tight, the result is capped at the stamp of the cache's latest invalidation.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
         shard(of: id).pointee.withLock { min($0.evictionWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
-    /// Drops the entries of a bucket that may be stale compared with another replica. An entry is dropped if the other replica lacks the
-    /// key and has a higher eviction watermark, because that replica may have stored a newer write of the key and then evicted it.
+    /// Drops the entries of a bucket that may be stale. An entry is dropped if another replica lacks the key, and that replica's eviction
+    /// watermark is above the entry's stamp. The other replica may have stored a newer write of the key and then evicted it.
     /// - Parameters:
-    ///   - watermark: Returns the other replica's watermark for a cache. Return ``Stamp/zero`` if that replica is not authoritative for it.
+    ///   - watermark: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if that replica is not authoritative.
     ///   - others: The keys that the other replica has.
     package func dropStaleEntries(
         _ bucket: BucketIndex, now: Tick, except others: Set<OwnedKey> = [], below watermark: (CacheIndex) -> Stamp

@@ -17,8 +17,8 @@ extension ByteStore {
         }
     }
 
-    /// Marks a cache's values as reloadable from a data source, so that they are evicted before other values. This preference ends if the
-    /// other values take more than half of the memory that all values use. The first call for each cache takes O(entries).
+    /// Marks a cache's values as reloadable from a data source. Reloadable values are evicted first, unless the other values take more than
+    /// half of the total memory used by values. The first call for each cache takes O(entries).
     /// - Throws: If there is no room for the additional eviction lists. The store is then unchanged.
     package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
         try reloadableCaches.withLock { (caches) throws(StoreError) in
@@ -35,8 +35,8 @@ extension ByteStore {
         }
     }
 
-    /// Clears a cache by raising its watermark. Entries at or below `stamp` become misses, and writes at or below it are rejected. This
-    /// takes O(1), because ``sweep(now:bytesMax:)`` drops the entries later. It has no effect if the watermark is already as high.
+    /// Clears a cache by raising its watermark to `stamp`, if it is lower. Entries at or below the watermark become misses, and writes at
+    /// or below it are rejected. This takes O(1), because ``sweep(now:bytesMax:)`` drops the entries later.
     package func raiseClearWatermark(_ cache: CacheIndex, to stamp: Stamp) {
         guard shared.caches.pointee.raiseWatermark(cache.value, to: stamp) else { return }
         clearCount.wrappingAdd(1, ordering: .acquiringAndReleasing)

@@ -46,7 +46,7 @@ extension ByteStore {
     }
 
     /// Changes the memory limit. The new limit applies to allocations immediately, and ``sweep(now:bytesMax:)`` frees any excess later. The
-    /// limit cannot go below the store's minimum, which is 1 to 8 MiB depending on the initial limit, and at least 64 KiB per shard.
+    /// store has a minimum limit of 1 to 8 MiB, depending on its initial limit. The minimum is also at least 64 KiB per shard.
     package func setLimit(_ bytes: Int) {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(minimumLimit, bytes))
@@ -99,7 +99,7 @@ extension ByteStore {
         return false
     }
 
-    /// Shrinks oversized frequency sketches, and retries growing the sketches that were refused memory. It evicts values to make room.
+    /// Shrinks oversized frequency sketches. If a sketch could not grow for lack of memory, this evicts values and tries again.
     private func resizePolicyTables(_ bytesLeft: inout Int) -> Bool {
         for number in 0..<shardCount {
             let memory = BudgetedMemory(shared)
@@ -116,8 +116,8 @@ extension ByteStore {
         return false
     }
 
-    /// Drops cleared entries. After each clear, one pass over all shards is enough, because no cleared entry can be inserted behind the
-    /// pass. Every write checks the cache's watermark under its shard's lock.
+    /// Drops cleared entries. One pass over all shards is enough after each clear, because a shard that the pass has visited cannot receive
+    /// a cleared entry afterwards. Every write checks the cache's watermark while it holds the shard's lock.
     private func dropCleared(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         let currentClearCount = clearCount.load(ordering: .acquiring)
         if state.clearCountAtPassStart != currentClearCount {  // Restart, because this pass may have skipped newly cleared entries.

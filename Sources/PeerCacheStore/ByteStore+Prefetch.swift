@@ -4,8 +4,8 @@ extension ByteStore {
     /// The best batch size for ``prefetch(_:)``. The data of this many keys fits into the L1 cache, and their offsets fit on the stack.
     package static let prefetchBatchSize = 32
 
-    /// Prefetches the memory that reads of these keys will need: first all index lines, then all entries, then all keys and values. The
-    /// CPU's cache misses then overlap instead of adding up. This takes O(keys) and no lock, and it changes nothing.
+    /// Prefetches the memory needed to read these keys: first all index lines, then all entries, then all keys and values. The CPU's cache
+    /// misses then overlap instead of adding up. This runs in O(keys), takes no lock and changes nothing.
     /// - Parameter hashes: The hashes of the keys, ideally ``prefetchBatchSize`` at a time.
     package func prefetch(_ hashes: ArraySlice<UInt64>) {
         withUnsafeTemporaryAllocation(of: Int.self, capacity: hashes.count) { offsets in

@@ -34,7 +34,7 @@ extension ByteStore {
         enforceQuota(cache.value, from: 0)
     }
 
-    /// Evicts a cache's excess over its quota. Each shard contributes in proportion to its share of the cache.
+    /// Evicts the bytes by which a cache exceeds its quota. Each shard evicts in proportion to how much of the cache it holds.
     private func evictEvenly(_ cache: UInt16) {
         let totalBytes = shared.caches.pointee.valueBytes(cache)
         guard let excess = excess(cache), totalBytes > 0 else { return }

@@ -82,13 +82,13 @@ extension ByteStore {
     // MARK: Visiting
 
     /// Calls `body` with the value, and records the hit for the eviction policy. For values of about 1,000 to 4,000 bytes, `body` runs
-    /// under the shard's lock. Shorter values are copied to the stack first, and longer values to the heap.
+    /// under the shard's lock. Shorter values are first copied to the stack, and longer values are first copied to the heap.
     ///
-    /// This hot path is not generic, so that a hit is as fast as ``copy(_:_:into:now:withTags:)``. A generic result makes it five times
-    /// slower, because Swift 6.3.1 does not specialise the method even if it is inlinable.
+    /// This method is on the hot path. It is not generic, so that a hit is as fast as in ``copy(_:_:into:now:withTags:)``. A generic result
+    /// type makes it five times slower, because Swift 6.3.1 does not specialise the method even if it is inlinable.
     /// - Parameters:
-    ///   - limit: The size of the largest value to copy, because a copy may take milliseconds. If the value is larger, `body` receives only
-    ///     the metadata. Values of up to about 1,000 bytes are exempt.
+    ///   - limit: The size of the largest value to copy. The limit exists because a copy may take milliseconds. For a larger value, `body`
+    ///     receives only the metadata. The limit does not apply to values of up to about 1,000 bytes.
     ///   - withTags: Whether `body` also receives the tags. Use ``EntryInfo/split(_:)`` to separate them from the value.
     /// - Returns: `false` if the key is missing, removed, expired or cleared. `body` is not called then.
     @discardableResult

@@ -50,7 +50,7 @@ package enum Request: Sendable {
 
     // MARK: Replication
 
-    /// Stores the content at a replica, under the owner's stamp. Returns `applied`.
+    /// Stores the content at a replica, with the stamp that the owner assigned. Returns `applied`.
     case replicate(Stamp)
     /// Tells a replica which keys have been read at the owner. The body contains the key hashes of a ``RecentReads/Notice``.
     case reportReads
@@ -78,7 +78,7 @@ package enum Request: Sendable {
     case quorumRead(QuorumSizes?, placement: UInt64, value: WantedValue)
     /// Stores the content at a voter. Returns `applied`.
     case quorumStore(QuorumSizes?, placement: UInt64, Stamp)
-    /// Makes a voter stop voting under its earlier placements. The request and response bodies are encoded with ``PayloadEncoder``.
+    /// Makes a voter stop serving requests that use an earlier placement. ``PayloadEncoder`` encodes the request and response bodies.
     case seal(placement: UInt64)
     /// Locks and reads the ``WireKeys`` of the body on behalf of a transaction. If `token` is 0, the keys are read without being locked.
     case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, quorumSizes: QuorumSizes? = nil)
@@ -109,7 +109,8 @@ package enum Request: Sendable {
 package struct RemovalScope: Sendable {
     /// The receiver acknowledges the removal only if its placement has this digest. Zero accepts any placement.
     package let placement: UInt64
-    /// Whether the removal came from another region. If so, the receiver does not forward it, because that region notifies all others.
+    /// Whether the removal came from another region. The receiver does not forward such a removal, because the region that issued it
+    /// notifies all the other regions itself.
     package let isFromRegion: Bool
 
     package init(placement: UInt64 = 0, isFromRegion: Bool = false) { (self.placement, self.isFromRegion) = (placement, isFromRegion) }

@@ -85,6 +85,6 @@ package struct VersionedValue: Sendable {
     /// owner compares stamps as usual. The write is then rejected, because no key ever has this stamp.
     package static let overwriteStamp = Stamp(clock: .max, origin: .max)
 
-    /// Whether the write replaces the key's value regardless of what it was. Such a write is propagated to other regions, like a `set`.
+    /// Whether the write replaces the key's value unconditionally. Such a write is propagated to other regions, like a `set`.
     package var isOverwrite: Bool { latestKnownStamp == Self.overwriteStamp }
 }

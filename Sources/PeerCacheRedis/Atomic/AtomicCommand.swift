@@ -21,7 +21,7 @@ struct AtomicCommand: Sendable {
     var isReadOnly = false
     /// Whether the body reads the values. This is false if it only needs to know which keys exist.
     var needsValues = true
-    /// The databases in which the body only reads or does plain writes such as `SET`. Only these databases may be strict caches.
+    /// The databases in which the body performs only reads and plain writes such as `SET`. Its other databases must not be strict.
     var plainDatabases: Set<Int> = []
     /// Whether the body only performs plain writes such as `SET`, and therefore does not depend on the current state of its keys.
     var onlyOverwrites = false
@@ -67,7 +67,7 @@ extension AtomicCommand {
 struct KeySpace: Sendable {
     private(set) var states: [DatabaseKey: KeyState]
     private let limits: ServerLimits
-    /// The previous states of the keys that have been accessed since ``beginSavepoint()``.
+    /// The state that each key had when ``beginSavepoint()`` was called. A key is only included if it has been accessed since then.
     private var savepoint: [DatabaseKey: KeyState]?
 
     init(_ states: [DatabaseKey: KeyState], _ limits: ServerLimits) { (self.states, self.limits) = (states, limits) }

@@ -77,8 +77,8 @@ struct AtomicRunner {
         let groups = Dictionary(grouping: keys, by: \.database)
         for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
         // To avoid deadlocks, every port must lock caches in the same order. Sort by name, because ports may number their databases
-        // differently. Lock strict caches first, because locking a strict cache may wait for a placement change. A placement change waits
-        // for the locks in primary-backup caches, so the command must not hold such locks yet.
+        // differently. Lock strict caches first, because locking a strict cache may wait for a placement change. If this command already
+        // held locks in a primary-backup cache, those locks would block the placement change.
         func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
         let ordered = groups.sorted { rank($0.key) < rank($1.key) }
         let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
@@ -120,7 +120,7 @@ struct AtomicRunner {
         guard server.commits.enter() else { return .error("TRYAGAIN the server is stopping") }
         defer { server.commits.leave() }
         let changed = keys.filter { space.change(of: $0) != .keep }
-        // Unlock the unchanged keys first. The writes may have to wait for a placement change, and these locks would delay that change.
+        // Unlock the unchanged keys first. The writes may have to wait for a placement change, and these locks would delay it.
         for (database, lock) in locks { lock.release(except: Set(changed.lazy.filter { $0.database == database }.map(\.bytes))) }
         if let error = await write(changed, from: space, locks) {
             let cause = (error as? PeerCacheError)?.message ?? "\(error)"
@@ -133,9 +133,9 @@ struct AtomicRunner {
 
     /// Writes all keys, even if one of the writes fails, and returns the first error.
     ///
-    /// Keys in strict caches and keys with a lost lock are written last, to avoid a deadlock. Writing such a key may wait for a placement
-    /// change, and the change waits until all other keys are written and unlocked. If the waiting writes started first, they could use up
-    /// the concurrency limit and keep the other keys from being written.
+    /// To avoid a deadlock, two kinds of keys are written last: keys in strict caches, and keys whose lock was lost. Their writes may wait
+    /// for a placement change. The placement change in turn waits until all other keys are written and unlocked. If the waiting writes
+    /// started first, they could use up the concurrency limit and block the other writes.
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
         let strict = keys.filter { server.store($0.database).isStrict }, lost = Lock<[DatabaseKey]>([])
         let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in
@@ -167,8 +167,8 @@ struct AtomicRunner {
 
     // MARK: Fallback without locks
 
-    /// Runs the command during a rolling deploy in which some owners do not support locks. Each key changes atomically, but the keys change
-    /// one at a time. If a key has been written since it was read, the body runs again with the new value.
+    /// Runs the command without locks. This is needed during a rolling deploy if some owners do not support locks. The keys change one at a
+    /// time, each atomically. If a key has been written since it was read, the body runs again with the new value.
     private func runKeyByKey(_ keys: [DatabaseKey]) async throws -> Reply {
         // Write the watched keys first, so that a conflict is found before other keys change. The loop takes keys from the end.
         let watched = Set(command.watched?.keys ?? [])

@@ -17,7 +17,7 @@ final class CommitGate: Sendable {
 
     func leave() { state.withLock { $0.count -= 1 } }
 
-    /// Rejects further commits and waits for those in progress, until the timeout expires or the task is cancelled.
+    /// Rejects further commits and waits for the running commits to finish. The wait ends early on a timeout or on cancellation.
     func close() async {
         state.withLock { $0.isClosed = true }
         let deadline = ClusterClock.monotonicNanoseconds + Self.waitNanosecondsMax

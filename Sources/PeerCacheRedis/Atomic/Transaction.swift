@@ -4,9 +4,8 @@ internal import PeerCacheTransport
 struct Transaction: Sendable {
     private static let partsMax = 65_536
     private static let bytesMax = 32 << 20
-    /// The total time limit for a transaction's scripts. Once the limit is exceeded, the transaction aborts before the next script.
+    /// The total time limit for a transaction's scripts. If they exceed it, the transaction aborts before its next script starts.
     private static let scriptNanosecondsMax: Int64 = 1_000_000_000
-    /// The number of keys that `preload` reads per request.
     private static let preloadCount = 64
 
     /// The state of the session before `MULTI`.
@@ -104,7 +103,7 @@ struct Transaction: Sendable {
         return .list(replies.items)
     }
 
-    /// Runs the loader for any missing keys that the transaction only reads. This is needed because locking a key does not load it.
+    /// Loads the missing keys that the transaction reads but does not write. This is needed because locking a key does not load it.
     private func preload(_ steps: [(key: DatabaseKey, operation: KeyOperation)], _ server: RedisServer) async {
         let written = steps.filter { !$0.operation.isRead }.map(\.key)
         let read = Set(steps.map(\.key)).subtracting(written).filter { $0.bytes.count <= server.limits.keyBytesMax }
@@ -127,7 +126,7 @@ struct Transaction: Sendable {
     }
 }
 
-/// Collects the replies of a transaction. Once they exceed ``Reply/bytesMax`` in total, each further reply is replaced with an error.
+/// Collects the replies of a transaction. After their total size exceeds ``Reply/bytesMax``, each further reply is replaced with an error.
 private struct ReplyList {
     private(set) var items: [Reply] = []
     private var bytes = 0

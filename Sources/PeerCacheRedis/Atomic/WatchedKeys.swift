@@ -4,8 +4,8 @@ internal import PeerCacheCore
 /// The version of a key, which `WATCH` records and `EXEC` compares with the current version.
 enum KeyVersion: Sendable {
     case present(Stamp)
-    /// The key has no value. The stamp is that of the key's last removal, if the owner reports one. It lets `EXEC` notice that the key was
-    /// created and deleted again after `WATCH`.
+    /// The key has no value. The stamp belongs to the key's last removal, or is nil if the owner does not report one. `EXEC` uses the stamp
+    /// to detect that the key was created and then deleted after `WATCH`.
     case absent(Stamp?)
 
     init(_ stored: StoredValue?) { self = stored.map { .present($0.stamp) } ?? .absent(nil) }

@@ -54,7 +54,7 @@ struct Glob: Sendable {
         if case .any? = parts.first, parts.count == 1 { matchesAll = true }
     }
 
-    /// The maximum number of comparisons for matching a pattern against a collection, which may have very many or very long members.
+    /// The maximum number of comparisons when a pattern is matched against a collection. Its members may be very numerous or very long.
     static let stepsMax = 1 << 26
 
     func matches(_ key: [UInt8]) -> Bool {

@@ -127,7 +127,8 @@ extension Command {
         }
     }
 
-    /// Returns a plan that updates one field. `change` maps the current value to the new value (nil for no change) and the reply.
+    /// Returns a plan that updates one field.
+    /// - Parameter change: Receives the field's current value. Returns the new value, or nil to keep the field unchanged, and the reply.
     private static func changeField(
         _ arguments: Arguments, _ change: @escaping @Sendable (ByteBuffer?) throws(CommandError) -> (ByteBuffer?, Reply)
     ) -> KeyPlan {

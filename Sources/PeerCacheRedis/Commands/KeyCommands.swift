@@ -152,7 +152,7 @@ extension Command {
         }
     }
 
-    /// Returns the action for a command that reports a key's expiry. `number` converts the remaining milliseconds to the reply.
+    /// Returns the action for a command that reports a key's expiry. `number` computes the reply from the remaining TTL in milliseconds.
     private static func ttlAction(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
         let operation = KeyOperation.readTTL { state in
             guard state.exists else { return .integer(-2) }

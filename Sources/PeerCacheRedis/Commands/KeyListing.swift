@@ -51,7 +51,7 @@ enum KeyListing {
         return .integer(Int64(count))
     }
 
-    /// Returns a random key from the first non-empty page at or after a random cursor, wrapping around if necessary.
+    /// Returns a random key. The search starts at a random cursor, wraps around at the end, and picks from the first non-empty page.
     static func randomkey(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         let store = server.store(session.database)
         for first in [Int.random(in: 0..<store.cursorEnd), 0] {

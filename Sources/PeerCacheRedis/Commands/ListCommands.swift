@@ -2,7 +2,7 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// The list commands that locks and rate limiters need.
+/// The list commands. Only the commands needed by locks and rate limiters are supported.
 extension Command {
     static let lists: [Command] = [
         Command("LPUSH", -3, .list, [.write, .fast], keys: .one, "Prepends elements to a list and returns its length.", .keys(push)),

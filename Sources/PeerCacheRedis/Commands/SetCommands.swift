@@ -1,7 +1,7 @@
 internal import NIOCore
 
-/// The set and sorted set commands that cache tags, locks and rate limiters need. Both types are stored like hashes and reuse the hash
-/// commands. A set's field values are empty, and a sorted set's field values are the scores.
+/// The commands for sets and sorted sets, as needed by cache tags, locks and rate limiters. Both types are stored like hashes and reuse the
+/// hash commands. Each member is stored as a field name. The field's value is empty in a set, and holds the score in a sorted set.
 extension Command {
     static let sets: [Command] = [
         Command("SADD", -3, .set, [.write, .fast], keys: .one, "Adds members to a set and returns how many are new.", .keys(sadd)),

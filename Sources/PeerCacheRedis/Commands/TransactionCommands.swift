@@ -17,7 +17,8 @@ extension Command {
             throw CommandError("ERR more than \(WatchedKeys.countMax) keys are watched")
         }
         session.watched = watched
-        // `WATCH` is ordered like a write, so that the client's next read cannot return a value older than the watched version.
+        // Treat `WATCH` as a write, so that the client's next read waits for it. That read could otherwise return a value that is older
+        // than the watched version.
         return .task(.some(keys, database: database, isWrite: true)) {
             do { try await watched.watch(keys, in: database, of: server) } catch { return .error(CommandError(error).text) }
             return .ok

@@ -1,4 +1,5 @@
-/// One client's pipelined single-key reads or plain writes. ``RedisHandler`` batches them so that they need only one request per owner.
+/// A group of commands that one client has pipelined. They are either all single-key reads or all plain writes. ``RedisHandler`` batches
+/// them so that they need only one request per owner.
 struct CommandBatch: Sendable {
     enum Kind: Sendable, Hashable {
         case read

@@ -11,7 +11,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// The upper bound for `window`, the number of commands that a client may have in flight. Large replies shrink `window`.
     private static let inFlightMax = 128
     private static let largeReplyBytes = 64 << 10
-    /// No new command starts if the client's commands in flight or its queued replies have reached this many bytes.
+    /// No new command starts while the client's commands in flight total this many bytes. The same limit applies to its queued replies.
     private static let bytesMax = 1 << 20
     /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
     private static let flushThreshold = 64 << 10
@@ -29,10 +29,10 @@ final class RedisHandler: ChannelInboundHandler {
     private var queue = ReplyQueue()
     /// The command that is waiting for earlier, conflicting commands to finish.
     private var blocked: (work: Work, access: ReplyQueue.Access)?
-    /// The session state to restore if the running transaction fails. It is nil if the transaction did not change the session. While it is
-    /// set, no other command is parsed or run, because the transaction's outcome decides which database the next command uses.
+    /// The session state to restore if the running transaction fails, or nil if the transaction did not change the session. No other
+    /// command is parsed or run while this is set, because the transaction's outcome decides which database the next command uses.
     private var rollback: Session.Checkpoint?
-    /// The batches being collected. They start after the available input has been parsed.
+    /// The batches that are still being filled. They start after the available input has been parsed.
     private var batches: [CommandBatch] = []
     /// This connection's share of ``RedisServer/inputBytes``.
     private var countedBytes = 0
@@ -114,7 +114,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.
     private func processPending(_ context: ChannelHandlerContext) {
-        // Writing can change the channel's writability and re-enter this method. The outer call then runs another iteration.
+        // A write can change the channel's writability, which calls this method recursively. The outer call then loops once more.
         needsAnotherPass = true
         guard !isProcessing else { return }
         isProcessing = true
@@ -312,7 +312,6 @@ final class RedisHandler: ChannelInboundHandler {
     private func close(_ context: ChannelHandlerContext) {
         isClosed = true
         let channel = context.channel
-        // Close after the pending writes have completed, or after a timeout if the client does not read them.
         timeout?.cancel()
         timeout = context.eventLoop.scheduleTask(in: .seconds(10)) { channel.close(promise: nil) }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in channel.close(promise: nil) }
@@ -345,5 +344,5 @@ final class RedisHandler: ChannelInboundHandler {
     }
 }
 
-/// The user event that the port fires on every connection at shutdown. Each connection answers its started commands and then closes.
+/// The user event that the port fires on every connection at shutdown. A connection finishes the commands in flight and then closes.
 struct ServerShutdownEvent: Sendable {}

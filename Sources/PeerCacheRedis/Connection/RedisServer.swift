@@ -34,7 +34,7 @@ final class RedisServer: Sendable {
     let connectionsRefused = Atomic<Int>(0)
     let readFailures = ReadFailures()
     private let runners: [KeyRunner]
-    /// The buffered bytes of partially received commands across all connections.
+    /// The total size of the partially received commands that all connections have buffered.
     let inputBytes = Atomic<Int>(0)
 
     init(

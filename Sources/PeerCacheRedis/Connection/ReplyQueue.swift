@@ -32,7 +32,6 @@ struct ReplyQueue {
     var isEmpty: Bool { entries.isEmpty }
     var count: Int { entries.count }
 
-    /// Returns whether a command can start without conflicting with the commands in flight.
     func mayStart(_ access: Access) -> Bool {
         if running == 0 { return true }
         if access.coversAllKeys { return false }
@@ -81,7 +80,7 @@ struct ReplyQueue {
 }
 
 extension Reply {
-    /// The size limit for a reply. Without it, a short command that names a large value thousands of times would need a huge buffer.
+    /// The size limit for a reply. Without it, a short command could request a large value thousands of times and need a huge buffer.
     static let bytesMax = 64 << 20
     static let tooLong = Reply.error("ERR the reply would exceed \(bytesMax) bytes. Request less data at a time")
 

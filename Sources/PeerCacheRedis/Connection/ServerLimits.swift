@@ -5,7 +5,7 @@ struct ServerLimits: Sendable {
     var connectionsMax = 4096
     var keyBytesMax = 1024
     var valueBytesMax = 6 << 20
-    /// The part of an error message that states the value size limit and how to change it.
+    /// The text that error messages use to state the value size limit and explain how to change it.
     var valueLimitMessage = "the limit is 6291456"
     /// The maximum total size of the values in one reply.
     var replyBytesMax = 64 << 20
@@ -13,7 +13,6 @@ struct ServerLimits: Sendable {
     var inputBytesMax = 64 << 20
 
     static let lockTimeoutNanoseconds: Int64 = 2_000_000_000
-    /// The time that each key adds to the lock timeout.
     static let lockTimeoutNanosecondsPerKey: Int64 = 500_000
 
     /// Returns the monotonic time at which a command stops waiting for its key locks. The deadline always allows at least one attempt.
@@ -23,7 +22,7 @@ struct ServerLimits: Sendable {
             + Int64(keyCount) * Self.lockTimeoutNanosecondsPerKey
     }
 
-    /// Returns the limits for a key whose owner may have a lower value size limit than this peer.
+    /// Returns these limits, with the value size limit lowered to `bytesMax`. A key's owner may have a lower limit than this peer.
     func capped(byOwner bytesMax: Int) -> ServerLimits {
         guard bytesMax < valueBytesMax else { return self }
         var limits = self

@@ -39,7 +39,7 @@ struct Session: Sendable {
     }
 }
 
-/// A parsed and validated command in the form in which ``RedisHandler`` executes it.
+/// A command that has been parsed and validated, and is ready for ``RedisHandler`` to execute.
 enum Work: Sendable {
     /// The keys that a task involves. A client's commands on the same keys take effect in the order in which they were sent.
     enum KeyScope: Sendable {
@@ -50,7 +50,6 @@ enum Work: Sendable {
     case reply(Reply)
     case keys(KeyPlan, database: Int)
     case atomic(AtomicCommand)
-    /// Asynchronous work that runs in its own task.
     case task(KeyScope, @Sendable () async -> Reply)
     case transaction(Transaction)
     /// Closes the connection after sending the reply, if there is one.
@@ -61,7 +60,7 @@ extension Session {
     mutating func interpret(_ arguments: Arguments, _ server: RedisServer) -> Work {
         if let problem = arguments.discardReason { return refuse(CommandError(problem)) }
         guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
-            // A web page can make a browser send an HTTP request to this port. Disconnect so that its body is not run as commands.
+            // A web page can make a browser send an HTTP request to this port. Disconnect, so that the HTTP body is not run as commands.
             if arguments.has("POST", at: 0) || arguments.has("HOST:", at: 0) { return .close(nil) }
             return refuse(isAuthenticated ? UnsupportedCommands.error(for: arguments) : .notAuthenticated)
         }
@@ -141,8 +140,8 @@ extension Session {
         return .reply(.error(error.text))
     }
 
-    /// Rejects a command with an oversized argument that the parser discarded. If the command would have overwritten a value, the old value
-    /// is removed, because some programs ignore the error and would keep reading stale data.
+    /// Rejects a command if the parser discarded one of its arguments as too large. If the command would have overwritten a value, the old
+    /// value is removed. Otherwise, a program that ignores the error would keep reading stale data.
     private mutating func rejectOversizedArgument(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
         guard let index = (0..<arguments.count).first(where: { arguments.isDiscarded($0) }) else { return nil }
         let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimitMessage)")

@@ -8,11 +8,11 @@ internal import Synchronization
 final class CacheStore: KeyStore {
     private let cache: ByteCache
     private let expiry: ExpiryPolicy
-    /// Whether a load has failed. This reveals a loader that is registered only on another peer, which we cannot otherwise know about.
+    /// Whether a load has failed. If the loader is registered only on another peer, a failed load is the only sign that it exists.
     private let hasLoadFailed = Atomic(false)
 
     init(cache: ByteCache) {
-        // Let `ExpiryPolicy` apply the default TTL, not the cache, because `PERSIST` must be able to store values without a TTL.
+        // Take the default TTL away from the cache, because `PERSIST` must store values without a TTL. `ExpiryPolicy` applies it instead.
         var cache = cache
         expiry = ExpiryPolicy(defaultTTL: cache.defaultTTL.take())
         self.cache = cache

@@ -2,8 +2,8 @@ internal import PeerCache
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// Serializes and combines this port's updates to each key of one database. An update that involves other peers takes network round trips,
-/// and later updates of the same key must wait for it. All updates that queue up in the meantime are then applied as one change.
+/// Serializes and combines this port's updates to each key of one database. An update that involves other peers takes network round trips.
+/// Later updates of the same key queue up behind it, and are then applied together as one change.
 final class ChangeQueue: Sendable {
     /// One update of a key. It may run several times, so it must depend only on the state passed to it.
     typealias Body = @Sendable (inout KeyState) -> [Reply]
@@ -21,8 +21,8 @@ final class ChangeQueue: Sendable {
         case lead([PendingChange])
     }
 
-    /// Identifies a queue of updates. Each key has one queue for scripts and one for other commands. Scripts must run on the script
-    /// threads, but a whole batch runs on its first caller's thread, so the two kinds cannot share a batch.
+    /// Identifies a queue of updates. Each key has one queue for scripts and another for other commands. The two kinds cannot share a
+    /// batch, because a batch runs on its first caller's thread, and scripts must run on the script threads.
     private struct QueueKey: Hashable {
         let key: [UInt8]
         let isScript: Bool
@@ -31,7 +31,7 @@ final class ChangeQueue: Sendable {
     /// The waiting updates of each queue. An entry exists whenever the queue has a batch in progress, even if no update is waiting.
     private let waiting = Lock<[QueueKey: [PendingChange]]>([:])
     private static let batchSizeMax = 256
-    /// The time limit for running a batch, because scripts can be slow. Updates that have not started in time move to the next batch.
+    /// The time limit for a batch, which is needed because scripts can be slow. Updates that do not start in time move to the next batch.
     private static let batchNanosecondsMax: Int64 = 20_000_000
 
     func change(

@@ -1,18 +1,18 @@
 internal import NIOCore
 
-/// The Redis collection types and their encoding. A collection is stored as one cache value, because caching libraries usually write all of
-/// it at once. The value consists of a type marker followed by the elements, each with a four-byte length prefix.
+/// The Redis collection types and their encoding. A collection is stored as one cache value, because caching libraries usually write a
+/// whole collection at once. The value consists of a type marker followed by the elements. Each element has a four-byte length prefix.
 enum CollectionType: String, CaseIterable {
     case hash = "PeerCacheHash1"
     case list = "PeerCacheList1"
     case set = "PeerCacheSet01"
     case zset = "PeerCacheZset1"
 
-    /// Whether a collection keeps its old elements if a write would make it too large. An oversized hash is removed instead, like an
-    /// oversized string, because clients use a hash as a single cached value.
+    /// Whether a collection keeps its old elements if a write would make it too large. A hash does not, because clients use a hash as a
+    /// single cached value. An oversized hash is removed, just like an oversized string.
     var keepsElementsOnOverflow: Bool { self != .hash }
 
-    /// The type marker. No UTF-8 text starts with these bytes, and other values are very unlikely to.
+    /// The type marker. UTF-8 text never starts with these bytes, and binary values are very unlikely to start with them.
     private var marker: [UInt8] { [0x00, 0xFF] + Array(rawValue.utf8) }
 
     /// A quick check for the marker. If it returns false, the value is definitely a string.

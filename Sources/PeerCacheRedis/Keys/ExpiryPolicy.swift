@@ -9,18 +9,18 @@ internal import PeerCacheStore
 /// each reported TTL.
 ///
 /// **The default TTL does not count as an expiry** for `EXPIRE` with `NX`, `XX`, `GT` or `LT`. We therefore need to know whether an entry
-/// has the default TTL, but entries have no flag for that. Instead, we look at the entry's lifetime, the time from its write to its expiry.
-/// All values with the default TTL get the same lifetime, slightly above the configured TTL. If a client happens to ask for a similar
-/// lifetime, its value gets a tag that marks the TTL as explicit. It would be simpler to tag all values that have the default TTL, but
-/// tagged values cannot be batched or written to the tier.
+/// has the default TTL, but entries have no flag for that. Instead, we look at the entry's *lifetime*, which is the time from its write to
+/// its expiry. All values with the default TTL get the same lifetime, which is slightly longer than the configured TTL. A client may happen
+/// to ask for a similar lifetime. Its value then gets a tag that marks the TTL as explicit. It would be simpler to tag all values that have
+/// the default TTL, but tagged values cannot be batched or written to the tier.
 struct ExpiryPolicy: Sendable {
     private static let tick = Duration.milliseconds(Tick.milliseconds)
-    /// The longest time that a request or reply can be in flight. This delay can inflate a lifetime that we compute from a reply.
+    /// The longest time that a request or reply can be in flight. A lifetime computed from a reply can be too long by this much.
     private static let delayMax = Duration.seconds(3)
     private static let explicitTag = ValueTags([HashedTag(rawValue: 0x6578_706C_6963_6974)])
 
     private let defaultTTL: Duration?
-    /// The time added to the default TTL. An explicit TTL gets only 64 ms, so the stored lifetime reveals which kind of TTL a value has.
+    /// The padding added to the default TTL. An explicit TTL is padded by only 64 ms, so a value's lifetime shows which kind it has.
     private let defaultPadding: Duration
 
     init(defaultTTL: Duration?) {
@@ -35,7 +35,8 @@ struct ExpiryPolicy: Sendable {
         return (ttl + Self.tick, resemblesDefault(ttl + Self.tick) ? Self.explicitTag : .empty)
     }
 
-    /// Converts a cache entry for clients. `readAt` is the cluster time of the read, and is only evaluated if there is a default TTL.
+    /// Converts a cache entry to the form that clients see.
+    /// - Parameter readAt: The cluster time of the read. It is only evaluated if the database has a default TTL.
     func value(_ entry: ByteCache.Entry, readAt: @autoclosure () -> Stamp) -> StoredValue {
         var value = StoredValue(value: entry.value, ttl: nil, stamp: entry.stamp)
         guard let remaining = entry.ttl else { return value }
@@ -48,9 +49,9 @@ struct ExpiryPolicy: Sendable {
         return value
     }
 
-    /// Converts a command's change to the change to apply to the cache.
+    /// Converts a change that a command has made into a change for the cache.
     /// - Parameter entry: The entry that is being replaced.
-    /// - Parameter hasDefaultTTL: Whether ``value(_:readAt:)`` found that entry to have the default TTL.
+    /// - Parameter hasDefaultTTL: Whether that entry has the default TTL, according to ``value(_:readAt:)``.
     func change(_ change: KeyChange, of entry: ByteCache.Entry?, hasDefaultTTL: Bool) -> ByteCache.Change {
         switch change {
         case .keep: return .keep

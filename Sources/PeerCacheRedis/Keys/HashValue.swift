@@ -6,7 +6,7 @@ struct HashValue: Sendable {
     /// The fields in insertion order.
     private(set) var fields: [(name: ByteBuffer, value: ByteBuffer)] = []
     private(set) var isChanged = false
-    /// Maps each name to its position in `fields`. It is empty until ``buildIndex()`` runs, because a few linear searches are cheaper.
+    /// Maps each name to its position in `fields`. Only ``buildIndex()`` creates this index, because it costs more than a few searches.
     private var indexByName: [ByteBuffer: Int] = [:]
 
     /// Decodes a stored value. A missing value produces an empty collection.

@@ -94,7 +94,7 @@ struct KeyState {
     }
 }
 
-/// The effect of a command on one key. Operations are plain values, so several operations on a key can be combined into one change.
+/// The effect of a command on one key. An operation only describes the effect, so several operations can be combined into one change.
 enum KeyOperation: Sendable {
     /// Reads the value as a string, as `GET` does.
     case text

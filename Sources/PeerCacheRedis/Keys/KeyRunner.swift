@@ -21,14 +21,14 @@ struct KeyRunner: Sendable {
     }
 
     private static let concurrentChangesMax = 64
-    /// The number of keys in the first batch of a read, when the size of the values is still unknown.
+    /// The number of keys in the first batch of a read. At that point, the size of the values is still unknown.
     private static let initialReadBatchSize = 256
     private static let readBatchSizeMax = 1024
     private static let syncCollectionBytesMax = 4 << 10
 
     private func state(_ stored: StoredValue?) -> KeyState { KeyState(stored, limits) }
 
-    /// Runs a read-only step on a value that has been fetched, or on a missing key if the value is nil.
+    /// Runs a read-only step on a value that has already been fetched. A nil value means that the key is missing.
     private func reply(to step: KeyStep, value: ByteBuffer?) -> Reply {
         var state = state(value.map { StoredValue(value: $0, ttl: nil) })
         return step.operation.run(&state)
@@ -109,14 +109,14 @@ struct KeyRunner: Sendable {
     }
 
     /// Reads several keys as one consistent snapshot. The keys are first read without locks. If any key was written during that read, all
-    /// keys are read again under locks. A strict cache always needs the locks, so there the unlocked read only loads missing keys.
+    /// keys are locked and read again. A strict cache always needs the locks, and uses the first read only to load missing keys.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
         let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.failedReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
-        // The lock timeout normally starts now. If an owner did not answer the read, start the timeout at the beginning of the read
-        // instead, because that owner probably will not answer the lock request either.
+        // The lock timeout normally starts now. However, an owner that did not answer the read will probably not answer the lock request
+        // either. In that case, count the time spent on the read towards the timeout.
         let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.startStamp) else { return reply }
         do {
@@ -131,8 +131,7 @@ struct KeyRunner: Sendable {
             return plan.combine(
                 zip(plan.steps, replies).map { step, unlockedReply in
                     var state = state(locks[step.key].stored)
-                    // If the key is missing, use the reply from the unlocked read, because the loader may have returned a value that was
-                    // not stored.
+                    // If the key is missing, use the reply from the first read. The loader may have returned a value that was not stored.
                     return !state.exists && !skipsUnlockedRead && store.hasLoader ? unlockedReply : step.operation.run(&state)
                 })
         } catch {
@@ -173,7 +172,6 @@ struct KeyRunner: Sendable {
         return replies.map { $0 ?? .null }
     }
 
-    /// Runs a batch of single-key commands and returns their replies in order.
     func run(_ batch: CommandBatch) async -> [Reply] {
         let steps = batch.steps
         switch batch.kind {
@@ -302,7 +300,7 @@ final class ReadFailures: Sendable {
 private final class ReplyBytes: Sendable {
     private let sum = Atomic(0)
 
-    /// Runs the steps on one key. `keyBytes` tracks this key's share of the total, so that a retry is not counted twice.
+    /// Runs the steps on one key. `keyBytes` holds this key's share of the total, so that a retry does not count the replies twice.
     func run(_ steps: [KeyStep], _ state: inout KeyState, _ keyBytes: borrowing Atomic<Int>) -> [Reply] {
         sum.wrappingSubtract(keyBytes.exchange(0, ordering: .relaxed), ordering: .relaxed)
         var replies: [Reply] = []

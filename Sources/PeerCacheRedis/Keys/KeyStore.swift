@@ -53,7 +53,7 @@ protocol KeyLocks: Sendable {
     func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
     /// Counts each key as a hit or a miss in the cache's statistics.
     func countReads()
-    /// Releases all locks except those on the `retained` keys, which are unlocked when they are written.
+    /// Releases all locks except those on the `retained` keys. Each retained key is unlocked later, when it is written.
     func release(except retained: Set<[UInt8]>)
 }
 
@@ -67,7 +67,7 @@ protocol KeyStore: Sendable {
     /// Returns the values in the order of the keys.
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?]
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws
-    /// Writes the values with one request per owner. Throws the first error, in which case other values may still have been written.
+    /// Writes the values with one request per owner. If a write fails, this throws the first error, but other writes may have succeeded.
     func setMany(_ values: [(key: [UInt8], value: ByteBuffer)]) async throws
     /// Like `setMany`, but the keys must be distinct and each write succeeds or fails independently. Returns each write's error, in order.
     func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?]
@@ -76,7 +76,7 @@ protocol KeyStore: Sendable {
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result
     /// The timeout for a single-key command, in nanoseconds.
     var callTimeout: Int64 { get }
-    /// Runs the operations of a command under its deadline, which is a monotonic time.
+    /// Runs the operations of a command, which must finish by `deadline`. The deadline is a monotonic time.
     func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result
     /// The exclusive upper bound for cursors.
     var cursorEnd: Int { get }
@@ -89,20 +89,21 @@ protocol KeyStore: Sendable {
     var isStrict: Bool { get }
     /// Throws if the cache is strict. The error is the same one that ``change(_:_:)`` throws in a strict cache.
     func refuseIfStrict() throws
-    /// Locks and reads distinct keys. Call it inside `LockedKeys.retrying`. Returns nil if an owner runs a version without key locks.
+    /// Locks and reads the keys, which must be distinct. Call this inside `LockedKeys.retrying`.
     /// - Parameter valueBytesMax: The limit on the values' total size. Pass nil to read only metadata. A strict cache then reads nothing.
+    /// - Returns: The locks, or nil if an owner runs a version that does not support key locks.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
-    /// Runs the reads of one command under one deadline. If the cache has a loader, there is no deadline.
+    /// Runs the reads of one command with a shared deadline. If the cache has a loader, there is no deadline.
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
     var now: Stamp { get }
-    /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.
+    /// Returns true if none of the keys was written after `stamp`. Values that were read after `stamp` then form a consistent snapshot.
     func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool
 
     // MARK: Synchronous fast paths that need no other peer
 
     /// Calls `body` with the value and returns true on a hit. Returns false on a miss, and nil if the caller must use ``get(_:)``.
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool?
-    /// Like ``areUnchanged(_:since:)``, but asks no other peer. False is inconclusive, so the caller must then use the async method.
+    /// Like ``areUnchanged(_:since:)``, but asks no other peer. A result of false is inconclusive, so the caller must then use that method.
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool
     /// Writes the value locally if possible. If this returns false, nothing changed and the caller must use ``set(_:_:ttl:)``.
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool
@@ -111,8 +112,8 @@ protocol KeyStore: Sendable {
 }
 
 extension KeyStore {
-    /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. Exceeding this peer's size
-    /// limit also removes the old value, and the owner's limit, which may be lower, should behave the same way.
+    /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. This can happen if the owner
+    /// has a lower size limit than this peer. The client then sees the same result as if the value had exceeded this peer's limit.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         var keepsOnOverflow = false
         do {

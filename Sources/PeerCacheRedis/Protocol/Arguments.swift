@@ -34,7 +34,6 @@ package struct Arguments: Sendable {
 
     package var count: Int { ranges.count }
 
-    /// Returns whether an argument was discarded because it was too long.
     package func isDiscarded(_ index: Int) -> Bool { ranges[index].start < 0 }
 
     /// Returns the length of an argument, even if it was discarded.

@@ -4,7 +4,7 @@ package import NIOCore
 package enum Reply: Sendable, Hashable {
     /// A short single-line string.
     case status(String)
-    /// A single-line error message. Its first word is the error code on which clients match.
+    /// A single-line error message. Its first word is the error code, which clients use to identify the error.
     case error(String)
     case integer(Int64)
     case bytes(ByteBuffer)

@@ -5,8 +5,8 @@ package struct ProtocolError: Error, Hashable {
     package let reason: String
 }
 
-/// An incremental parser that splits a client's input into commands, which are either arrays of bulk strings or inline commands. It never
-/// buffers more of a command than the limits allow. Oversized input is skipped to its end and then reported.
+/// An incremental parser that splits a client's input into commands. A command is either an array of bulk strings or an inline command. The
+/// parser never buffers more than the limits allow. It skips an oversized argument or command, and then reports it.
 package struct RespParser: Sendable {
     package struct Limits: Sendable {
         /// The maximum number of arguments in a command, including its name.
@@ -33,11 +33,10 @@ package struct RespParser: Sendable {
         /// The parser expects the length prefix of an argument.
         case length
         case argument(count: Int)
-        /// The parser is skipping an argument that it discards.
         case skipped(left: Int)
     }
 
-    /// The largest bulk string that Redis accepts, and therefore the largest that a client may send.
+    /// The size of the largest bulk string that a client may send. Redis has the same limit.
     static let bulkBytesMax = 512 << 20
     static let lineBytesMax = 64 << 10
     /// The maximum length of a header, which consists of `*` or `$`, a number and CRLF.
@@ -49,7 +48,7 @@ package struct RespParser: Sendable {
     private var state = State.start
     private var argumentsLeft = 0
     private var commandBytes = 0
-    /// The number of bytes of the current command that have been parsed, counted from the reader index.
+    /// The number of bytes that have been parsed so far in the current command, counted from the reader index.
     private var position = 0
 
     package init(limits: Limits = .init()) { self.limits = limits }

@@ -20,8 +20,8 @@ struct KnownScript: Sendable {
         return all.first { $0.normalizedSource == normalized }
     }
 
-    /// Normalizes a script, so that it matches however a library has formatted it. This ignores case, whitespace, quote style and comments.
-    /// It also treats `else return 0 end` the same as `end return 0`.
+    /// Normalizes a script so that differences in formatting do not prevent a match. This ignores case, whitespace, quote style and
+    /// comments. It also treats `else return 0 end` the same as `end return 0`.
     static func normalizedSource(of text: [UInt8]) -> [UInt8] {
         var result: [UInt8] = [], rest = text[...]
         while let byte = rest.popFirst() {
@@ -58,7 +58,7 @@ struct KnownScript: Sendable {
             if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end
             """, 1, addIfPresent),
         KnownScript("return redis.call('INCRBY', KEYS[1], ARGV[1])", 1, add),
-        // The lock scripts of redis-py: release, extend and reacquire. Extend and reacquire each have a second variant from older versions.
+        // The lock scripts of redis-py: `release`, `extend` and `reacquire`. The last two also have a variant from older versions.
         KnownScript(lockScript("redis.call('del', KEYS[1])"), 1, removeIfEqual),
         KnownScript(lockScript(extendScript("if tonumber(newttl) <= 0 then return 1 end")), 3, extend),
         KnownScript(lockScript(extendScript("")), 3, extend),

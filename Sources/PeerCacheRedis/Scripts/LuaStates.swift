@@ -12,7 +12,7 @@ final class LuaStates: Sendable {
     private static let pooledBytesMax = 1 << 20
     private static let idleMax = 16
 
-    /// One interpreter. `@unchecked Sendable` is safe because its only user is the caller that created it or took it from ``idle``.
+    /// One interpreter. `@unchecked Sendable` is safe because only the caller that created it or took it from ``idle`` can use it.
     private final class State: @unchecked Sendable {
         let engine: OpaquePointer
 

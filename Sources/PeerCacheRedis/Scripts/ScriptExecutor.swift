@@ -1,8 +1,8 @@
 internal import NIOCore
 internal import NIOPosix
 
-/// The threads that compile and run scripts. A script can compute for half a second, so on an event loop or on Swift's shared thread pool
-/// it would stall other work. All ports in the process share these threads, which start when the first script arrives.
+/// The threads that compile and run scripts. A script can compute for half a second, which would stall other work on an event loop or on
+/// Swift's shared thread pool. All ports in the process share these threads. The threads start when the first script arrives.
 final class ScriptExecutor: TaskExecutor {
     private static let shared = ScriptExecutor()
 
