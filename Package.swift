@@ -1,7 +1,7 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// Tests that need real processes, and the fuzzer, are in the package `Tests/Integration`.
+// The fuzzer and the tests that need real processes are in the package `Tests/Integration`.
 let package = Package(
     name: "PeerCache",
     platforms: [.macOS(.v15)],
@@ -74,7 +74,7 @@ let cTargets: [Target] = [
 ]
 for target in cTargets { target.path = "Sources/C/\(target.name)" }
 
-// These modules import no NIO, Foundation, clock or source of randomness, so the simulator can run them.
+// These modules do not depend on NIO, Foundation, a clock or a source of randomness, so the simulator can run them.
 let pureModules: [Target] = [
     .target(name: "PeerCacheCore", dependencies: ["CXXHash"]),
     .target(name: "PeerCacheStore", dependencies: ["PeerCacheCore"]),
@@ -159,7 +159,7 @@ let testTargets: [Target] = [
     tests(of: "PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")),
     tests(of: "PeerCacheHummingbird", "PeerCacheTesting", nio("NIOEmbedded")),
     .testTarget(name: "PeerCacheNodeTests", dependencies: ["peercache-node", "PeerCacheTestTraits"]),
-    // Programs written against released revisions. Like users' code, they see only the public API and get no special settings.
+    // Programs written for released versions. Like user code, they see only the public API and get no special build settings.
     .testTarget(
         name: "PeerCacheReleasedTests",
         dependencies: ["PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTesting", "PeerCacheTestTraits", metricsTestKit],

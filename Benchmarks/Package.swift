@@ -2,7 +2,7 @@
 import Foundation
 import PackageDescription
 
-// CI enables the examples' traits as well, so that the library is built only once for both packages.
+// In CI, this package enables the same traits as the Examples package, so both can share one build of the library.
 let traits: Set<Package.Dependency.Trait> =
     Context.environment["PEERCACHE_CI"] == nil ? ["Lua", "Zstd"] : [.defaults, "Hummingbird", "Zstd"]
 
@@ -65,8 +65,8 @@ for target in package.targets where !target.name.hasPrefix("C") {
     target.swiftSettings = (target.swiftSettings ?? []) + features.map { .enableUpcomingFeature($0) }
 }
 
-// Two targets use the library's `package` declarations, so they are compiled under its package name instead of their own.
-// SwiftPM derives that name from the checkout's folder by turning it into a lowercase C identifier.
+// Two targets use the library's `package` declarations, so they must be compiled with the library's package name.
+// SwiftPM derives that name by converting the name of the checkout's folder to a lowercase C identifier.
 let checkout = URL(fileURLWithPath: Context.packageDirectory).deletingLastPathComponent()
 let packageName = checkout.lastPathComponent.replacingOccurrences(of: #"\.git$"#, with: "", options: .regularExpression).lowercased()
     .replacingOccurrences(of: #"^\d|\W"#, with: "_", options: .regularExpression)

@@ -1,7 +1,7 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// CI enables the benchmarks' traits as well, so that the library is built only once for both packages.
+// In CI, this package enables the same traits as the Benchmarks package, so both can share one build of the library.
 let traits: Set<Package.Dependency.Trait> =
     Context.environment["PEERCACHE_CI"] == nil ? [.defaults, "Hummingbird"] : [.defaults, "Hummingbird", "Zstd"]
 

@@ -1,8 +1,8 @@
 package import PeerCacheEngine
 
-/// Synchronous operations on keys that this peer owns. Code on an event loop uses them, because starting a task would cost more than the
-/// operation itself. They work only in primary-backup caches. A write can be synchronous only if this peer is the key's only replica and
-/// the cache has no tier (backing store).
+/// Synchronous operations on keys that this peer owns. They are meant for code on an event loop, where starting a task would cost more than
+/// the operation itself. Only primary-backup caches support them. Synchronous writes also require that this peer is the key's only replica
+/// and that the cache has no tier (backing store).
 extension ByteCache {
     /// Calls `body` with a key's value and returns true. Returns false if the key has no value. Returns nil if the read cannot be done
     /// synchronously, in which case the caller must use ``get(_:)``.
@@ -31,14 +31,14 @@ extension ByteCache {
         return isCached
     }
 
-    /// Stores a value. Returns false and changes nothing if that cannot be done synchronously. The caller must then use ``set(_:_:ttl:)``.
+    /// Stores a value. If the write cannot be synchronous, changes nothing and returns false. Use ``set(_:_:ttl:)`` in that case.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let untyped = synchronousCache(key), untyped.backingStore == nil, value.readableBytes <= untyped.cluster.valueBytesMax else {
             return false
         }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
         guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
-        // If another peer has just become a replica, `writeNow` still sends it the value, but we do not wait for an acknowledgement.
+        // Another peer may have just become a replica. `writeNow` still sends it the value, but we do not wait for an acknowledgement.
         switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: ttl ?? defaultTTL, isFill: false)), to: key).step {
         case .replicate, .superseded: break
         default: return false
@@ -50,11 +50,11 @@ extension ByteCache {
 
     private static let synchronousValueBytesMax = 16 << 10
 
-    /// Updates a key atomically. If that cannot be done synchronously, changes nothing and returns nil. Use ``change(_:_:)`` in that case.
+    /// Updates a key atomically. If the update cannot be synchronous, changes nothing and returns nil. Use ``change(_:_:)`` in that case.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
         guard let untyped = synchronousCache(key), untyped.backingStore == nil else { return nil }
         let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key), owner = untyped.owner
-        // Limit the retries, because other threads could write the key first every time. Also give up if the key has queued updates.
+        // Limit the retries, because every attempt could conflict with another thread's write. Give up if the key has queued updates.
         for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
             let knownStamp = untyped.knownStamp(key)
             // Give up if the key's slot is still being transferred to this peer, or if the key has other replicas.
@@ -83,7 +83,7 @@ extension ByteCache {
         return nil
     }
 
-    /// Returns the cache, or nil if the fast path does not apply, as with a stopped peer, an oversized key, or a strict or versioned cache.
+    /// Returns the cache, or nil if the operation cannot be synchronous. For example, strict and versioned caches always give nil.
     private func synchronousCache(_ key: [UInt8]) -> UntypedCache? {
         let untyped = cache
         guard untyped.failure == nil, untyped.votes == nil, !untyped.types.isVersioned, untyped.cluster.lifecycle.isRunning,

@@ -37,8 +37,8 @@ public final class PolicySimulation {
 
     deinit { policy.releaseMemory(memory) }
 
-    /// Simulates a read that inserts an entry of `size` on a miss. A hit keeps the stored size, and an entry larger than the capacity is
-    /// not stored.
+    /// Simulates a read. A miss inserts an entry of the given size, unless the size exceeds the capacity. A hit does not change the size of
+    /// the cached entry.
     /// - Returns: Whether the read was a hit.
     public func request(id: Int, size: Int) -> Bool {
         if id >= handles.count { handles.append(contentsOf: repeatElement(0, count: id + 1 - handles.count)) }

@@ -3,8 +3,8 @@ internal import PeerCacheStore
 
 /// Exposes the byte store to the benchmarks. This is not public API. It exists for the `Benchmarks` package and may change without notice.
 ///
-/// The store has `package` access, so another package cannot call it directly. The measured loops live here so that each store call costs
-/// the same as inside the library, and the wrapper's overhead is paid only once per batch.
+/// The store has `package` access, so the benchmarks can only call it through this wrapper. The measured loops are part of the wrapper, so
+/// its overhead is paid only once per batch. Each call to the store then costs as much as it does inside the library.
 public final class StoreSubject: Sendable {
     /// The eviction policy that applies when the store reaches its limit.
     public enum Policy: String, Sendable, CaseIterable {
@@ -38,7 +38,7 @@ public final class StoreSubject: Sendable {
 
     // MARK: Batches
 
-    /// Reads the keys with the given numbers in sequence.
+    /// Reads the key for each element of `numbers`, in order.
     /// - Parameters:
     ///   - keys: The bytes of each key, indexed by key number.
     ///   - destination: The buffer into which each value is copied.
@@ -53,7 +53,7 @@ public final class StoreSubject: Sendable {
         return misses
     }
 
-    /// Writes the keys with the given numbers in sequence, as explicit writes without a TTL.
+    /// Writes the key for each element of `numbers`, in order. The writes have no TTL, and count as explicit writes rather than loads.
     /// - Returns: The number of values that could not be stored.
     public func set(
         _ numbers: UnsafeBufferPointer<UInt32>, of keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, value: UnsafeRawBufferPointer,
@@ -65,7 +65,7 @@ public final class StoreSubject: Sendable {
         return failures
     }
 
-    /// Reads the keys with the given numbers in sequence and stores a value on each miss, as a cache with a loader does.
+    /// Reads each element of `numbers` as a key, in order. A miss stores a value, as it would in a cache with a loader.
     /// - Returns: The number of hits.
     public func replay(_ numbers: [UInt64], valueBytes: Int, milliseconds: UInt64) -> Int {
         let now = Tick(milliseconds: milliseconds), value = [UInt8](repeating: 1, count: valueBytes)

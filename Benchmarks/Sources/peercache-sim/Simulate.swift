@@ -30,7 +30,7 @@ struct Simulate: ParsableCommand {
 
     /// The number of seeds that a second process runs again to check determinism.
     private static let comparedMax: UInt64 = 50
-    /// A run with at least this many seeds must produce every kind of event that the simulators count.
+    /// If at least this many seeds are run, every kind of event that the simulators count must occur. Otherwise, the command fails.
     private static let runsForCoverage: UInt64 = 20_000
 
     private var total: UInt64 { nightly ?? count }
@@ -49,7 +49,7 @@ struct Simulate: ParsableCommand {
         var failures = 0
         var order: [String] = []
         var counters: [String: Int] = [:]  // Never iterated, so its order does not affect the output.
-        /// An order-independent hash of the runs that the second process repeats.
+        /// A hash of the runs that the second process repeats. It does not depend on the order of the runs.
         var hash: UInt64 = 0
 
         mutating func add(_ counters: [(name: String, count: Int)]) {
@@ -130,7 +130,8 @@ struct Simulate: ParsableCommand {
     }
 
     /// Runs the first seeds again in a second process and returns the hash of those runs. If the result differs from this process's hash,
-    /// the simulator is not deterministic. A second process is needed because dictionary order changes only between processes.
+    /// the simulator is not deterministic. Repeating the runs in this process would not reveal a dependency on dictionary order, because
+    /// that order changes only between processes.
     private func hashOfAnotherProcess(runs: Int) throws -> String {
         let process = Process(), output = Pipe()
         process.executableURL = Bundle.main.executableURL

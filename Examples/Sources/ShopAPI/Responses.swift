@@ -1,4 +1,4 @@
-/// The response to `GET /stats`. It contains one instance's view of the cluster and its counters since startup.
+/// The response to `GET /stats`. It contains one instance's view of the cluster, and what that instance has counted since it started.
 public struct ShopStatistics: Codable, Sendable {
     /// The read counters of the product cache on this instance.
     public struct Cache: Codable, Sendable {
@@ -6,7 +6,7 @@ public struct ShopStatistics: Codable, Sendable {
         public var nearHits = 0
         /// The number of reads served from this process's own store.
         public var ownHits = 0
-        /// The number of reads served by another peer, which may have run the loader to do so.
+        /// The number of reads served by another peer. This includes reads for which that peer ran the loader.
         public var peerHits = 0
         /// The number of reads that no store could serve.
         public var misses = 0
@@ -84,7 +84,7 @@ public struct ShopExplanation: Codable, Sendable {
     public var ageSeconds: Double?
     /// The number of seconds until the entry expires.
     public var timeToLiveSeconds: Double?
-    /// The source that served this instance's last read of the key, not counting near-cache hits.
+    /// Where this instance's last read of the key was served from. Near-cache hits are ignored.
     public var lastRead: String?
 
     /// Creates a response with the given details.

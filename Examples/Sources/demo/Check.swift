@@ -67,7 +67,7 @@ final class CheckEnvironment: Sendable {
         }
     }
 
-    /// Returns how often the given shops, taken together, read each product from the database.
+    /// Returns how often each product was read from the database, summed over the given shops.
     func queries(_ ids: ClosedRange<Int>, by shops: [ShopProcess]) async throws -> [Int: Int] {
         var counts: [Int: Int] = [:]
         for shop in shops {
@@ -76,7 +76,7 @@ final class CheckEnvironment: Sendable {
         return counts
     }
 
-    /// Asks the shop `other` who owns each product in `ids`, and returns the products that `shop` owns.
+    /// Returns the products in `ids` that `shop` owns. The owner of each product is looked up through the shop `other`.
     @concurrent func owned(
         by shop: ShopProcess, of ids: ClosedRange<Int>, asking other: ShopProcess, concurrency: Int = 16
     ) async throws -> [Int] {
@@ -99,7 +99,7 @@ final class CheckEnvironment: Sendable {
     }
 }
 
-/// Counts the background requests to the given shops that fail after the watch is created.
+/// Counts the failed background requests to the given shops. Failures from before the watch was created are not counted.
 struct FailureWatch {
     private let shops: [ShopProcess]
     private let before: [Int]

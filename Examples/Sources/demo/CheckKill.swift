@@ -26,7 +26,7 @@ struct CheckKill: Check {
         while savers.saved == 0, savers.problems.isEmpty { try await Task.sleep(for: .milliseconds(5)) }
         stage.shops.remove(victim)
         victim.kill()
-        // Read the killed instance's products immediately, because this is when they are hardest to serve.
+        // Read the killed instance's products immediately. They are hardest to serve right after the kill.
         async let membership = stage.shops.waitForCluster(ready: false)
         let problems = await stage.read(owned, from: survivors)
         let detectionTime = try await membership

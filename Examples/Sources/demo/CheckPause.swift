@@ -3,8 +3,8 @@ import Synchronization
 
 /// Check (h) pauses an owner while its counters are being incremented. No acknowledged increment may be lost or counted twice.
 ///
-/// The other instances declare the owner dead and take over its counters. Meanwhile, requests queue up at the paused instance. When it
-/// resumes, it must not apply those increments to its own counters, which are now stale.
+/// The other instances declare the owner dead and take over its counters. Meanwhile, increments queue up at the paused owner. When the
+/// owner resumes, its own counters are stale, so it must not apply the queued increments to them.
 struct CheckPause: Check {
     let letter = "h"
     let name = "an owner is paused for ten seconds while counters are incremented"
@@ -13,7 +13,7 @@ struct CheckPause: Check {
     private static let pause = Duration.seconds(10)
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        // The instances that keep running must be a majority.
+        // Make sure that there are three instances, so that the unpaused ones form a majority.
         let missing = 3 - stage.shops.all.count
         if missing > 0 { _ = try await stage.shops.start(missing) }
         _ = try await stage.shops.waitForCluster()
@@ -28,8 +28,8 @@ struct CheckPause: Check {
             owner.pause()
             defer { owner.resume() }
             try await Task.sleep(for: Self.pause / 2)
-            // Keep the owner paused until the other instances have taken over its counters, even if that takes longer on a busy machine.
-            // Otherwise the owner's counters would never become stale.
+            // Keep the owner paused until the other instances have taken over its counters. Otherwise, the owner's counters would never
+            // become stale. On a busy machine, this wait may extend the pause.
             try await load.waitForIncrements(through: Array(shops.dropFirst()), "during the pause")
             try await Task.sleep(until: start + Self.pause)
         }
@@ -72,7 +72,7 @@ struct CheckPause: Check {
     }
 }
 
-/// The outcomes of the increments of a counter that started at zero.
+/// The outcomes of all attempts to increment a counter. The counter starts at zero.
 private struct Tally {
     /// The count that each acknowledged increment returned.
     var results: [Int] = []
@@ -80,11 +80,12 @@ private struct Tally {
     var indeterminate = 0
     var errors: [String] = []
 
-    /// A lower bound on the number of lost increments. If two increments returned the same count, one of them was lost. Checking only the
-    /// final count could miss this loss, because an increment with an unknown outcome may have made up for it.
+    /// A lower bound on the number of lost increments. If two increments returned the same count, one of them was lost. The final count
+    /// alone might not reveal this loss, because an increment with an unknown outcome may have raised the count as well.
     func lost(finalCount: Int) -> Int { results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count }
 
-    /// A lower bound on the increments that were applied twice or were applied despite being rejected.
+    /// A lower bound on the number of extra increments. An extra increment is one that was applied twice, or was rejected but still
+    /// applied.
     func countedTwice(finalCount: Int) -> Int { max(0, finalCount - results.count - indeterminate - errors.count) }
 }
 

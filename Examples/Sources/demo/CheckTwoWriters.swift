@@ -2,14 +2,14 @@ import ShopAPI
 
 /// Check (c) saves the same products through two instances concurrently. Afterwards, every instance must return what the database contains.
 ///
-/// This is why `ShopRoutes` invalidates a saved product instead of writing it to the cache. Two concurrent writes could reach the database
-/// in one order and the cache in the opposite order, which would fail this check.
+/// To pass this check, `ShopRoutes` invalidates a saved product instead of writing it to the cache. If it wrote to the cache, two
+/// concurrent writes could reach the database in one order and the cache in the opposite order.
 struct CheckTwoWriters: Check {
     let letter = "c"
     let name = "two instances save the same products at the same time"
     private static let products = 200
     private static let concurrentPairs = 8
-    /// The time after which all near-cache entries from before the last save have expired. `CacheOptions.nearFor` is 1 s.
+    /// How long to wait after the last save so that all older near-cache entries expire. `CacheOptions.nearFor` is 1 s.
     private static let nearCacheExpiryDelay = Duration.milliseconds(1_100)
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
@@ -36,10 +36,10 @@ struct CheckTwoWriters: Check {
             figures: ["products": Double(ids.count), "wrongAnswers": Double(mismatches), "keptOfFirstInstance": Double(firstWins)])
     }
 
-    /// Returns the distinct stock value that writer 0 or writer 1 saves.
+    /// Returns the stock value that writer 0 or writer 1 saves. The values differ, so the database shows which writer won.
     private static func stock(_ writer: Int) -> Int { 2_000_000 + writer }
 
-    /// Saves each product through two instances concurrently, rotating through the instances from one product to the next.
+    /// Saves each product through two instances concurrently. The pair of instances changes from one product to the next.
     @concurrent private static func save(_ ids: [Int], through shops: [ShopProcess]) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for worker in 0..<concurrentPairs {

@@ -12,8 +12,8 @@ struct CheckUpdate: Check {
     private static let updates = 30
     /// How often each instance reads the product before the update. These reads populate the near caches.
     private static let readsBefore = 5
-    /// How long an instance may keep returning the old product. The limit is a quarter of `CacheOptions.nearFor`, so that the check detects
-    /// a missed invalidation. An instance that missed one would return the old product until its near-cache entry expired.
+    /// How long an instance may keep returning the old product. An instance that misses an invalidation returns the old product until its
+    /// near-cache entry expires. To detect that case, the limit is only a quarter of `CacheOptions.nearFor`.
     private static let stalenessMax = Duration.milliseconds(250)
     private static let timeout = Duration.seconds(5)
 

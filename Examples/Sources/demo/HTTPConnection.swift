@@ -25,10 +25,10 @@ enum HTTPFailure: Error, CustomStringConvertible {
     }
 }
 
-/// A keep-alive HTTP connection to a loopback port that carries one request at a time.
+/// A keep-alive HTTP connection to a loopback port. It carries one request at a time.
 ///
-/// This is not a general-purpose client. It is designed to use little CPU, which leaves the machine to the shops, and to report exactly
-/// what failed.
+/// This is not a general-purpose client. It is designed to report exactly what failed. It also uses little CPU, so that it does not slow
+/// down the shops on the same machine.
 struct HTTPConnection: Sendable {
     private let channel: any Channel
 
@@ -64,7 +64,7 @@ struct HTTPConnection: Sendable {
     }
 }
 
-/// A request and the promise for its response, which `HTTPConnection` writes to `HTTPExchangeHandler`.
+/// A request and the promise for its response. `HTTPConnection` passes both to `HTTPExchangeHandler` by writing them to the channel.
 private struct HTTPExchange: Sendable {
     var method: HTTPMethod
     var path: String

@@ -1,7 +1,8 @@
 import Histogram
 import Synchronization
 
-/// Records the outcomes and latencies of the requests to one shop. The traffic's callers write to it, and the table and the checks read it.
+/// Records the outcomes and latencies of the requests to one shop. The traffic generator writes the records. The live table and the checks
+/// read them.
 final class Recorder: Sendable {
     /// The statistics since the last call to `takeInterval`.
     struct Interval {

@@ -24,7 +24,7 @@ final class Screen: Sendable {
         }
     }
 
-    /// Redraws the table on a terminal. Otherwise, prints the rows and repeats the header periodically.
+    /// Redraws the table if the output is a terminal. Otherwise, prints the rows and repeats the header periodically.
     func show(header: String, _ lines: [String]) {
         guard !isQuiet else { return }
         table.withLock { table in

@@ -141,7 +141,7 @@ final class ShopProcess: Sendable {
         signal(SIGKILL) { $0.isRetired = true }
     }
 
-    /// Sends SIGTERM. Each caller keeps sending requests until one of them fails.
+    /// Sends SIGTERM. The traffic to this shop continues, and each caller stops only after a failed request or connection attempt.
     func terminate() {
         signal(SIGTERM) { $0.isStopping = true }
     }

@@ -14,7 +14,7 @@ final class Shops: Sendable {
 
     private struct State {
         var running: [ShopProcess] = []
-        /// The shops that have been created but that `run` has not launched yet.
+        /// The shops that are waiting for `run` to launch them.
         var waiting: [ShopProcess] = []
         var count = 0
         var isClosed = false
@@ -43,13 +43,13 @@ final class Shops: Sendable {
         }
     }
 
-    /// Makes the database queries of all shops fail until the returned outage is ended.
+    /// Makes the database queries of all shops fail. The failures continue until the caller ends the returned outage.
     func breakDatabase() throws -> DatabaseOutage { try DatabaseOutage(settings.database) }
 
     /// The shops that are expected to be running, in the order in which they were started.
     var all: [ShopProcess] { state.withLock { $0.running } }
 
-    /// Starts `count` more shops, seeded with each other and with the running shops. It does not wait for them to become ready.
+    /// Starts `count` more shops without waiting for them to become ready. Their seed peers are the new shops and the running shops.
     func start(_ count: Int) async throws -> [ShopProcess] {
         let ports = try await FreePorts.reserve(count)
         let peers = all.map(\.peer) + ports.map { "127.0.0.1:\($0)" }
@@ -71,8 +71,8 @@ final class Shops: Sendable {
         state.withLock { $0.running.removeAll { $0 === shop } }
     }
 
-    /// Waits until every running shop reports a member count that equals the number of running shops. If `ready` is true, every shop must
-    /// also report that it is ready.
+    /// Waits until every running shop reports the expected member count, which is the number of running shops. If `ready` is true, every
+    /// shop must also report that it is ready.
     /// - Returns: The time spent waiting.
     func waitForCluster(ready: Bool = true, timeout: Duration = .seconds(20)) async throws -> Duration {
         let shops = all

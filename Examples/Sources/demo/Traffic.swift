@@ -2,10 +2,11 @@ import NIOCore
 import NIOHTTP1
 import Synchronization
 
-/// The background load generator. It reads products from all running shops at a fixed total rate, following a Zipf distribution.
+/// The background load generator. It reads products from all running shops at a fixed total rate. The product IDs follow a Zipf
+/// distribution.
 ///
-/// Each caller has one connection to one shop and sends one request at a time. A caller that falls behind schedule catches up by at most
-/// one second, so a slow shop receives fewer requests than planned.
+/// Each caller has one connection to one shop and sends one request at a time. If a caller falls more than one second behind schedule, it
+/// skips requests. A slow shop therefore receives fewer requests than planned.
 final class Traffic: Sendable {
     private let zipf: Zipf
     private let seed: UInt64
@@ -65,8 +66,8 @@ final class Traffic: Sendable {
                     do {
                         open = try await HTTPConnection.open(port: port)
                     } catch  where shop.isStopping {
-                        // Do not count a failure, because no request was sent. A load balancer also takes a refused connection to mean that
-                        // the instance is gone.
+                        // Do not count a failure, because no request was sent. A real load balancer would simply conclude from the refused
+                        // connection that the instance is gone.
                         return
                     }
                     connection = open

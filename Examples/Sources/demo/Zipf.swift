@@ -21,7 +21,8 @@ struct SeededGenerator: RandomNumberGenerator, Sendable {
 
 /// An exact Zipf distribution from which the traffic draws product IDs. The ID of rank k has a probability proportional to 1 / k^exponent.
 ///
-/// It searches a table of cumulative sums instead of approximating, which costs 8 bytes per ID and O(log n) per draw.
+/// Each draw searches a table of cumulative sums instead of using an approximation. The table takes 8 bytes per ID, and a search takes
+/// O(log n) time.
 struct Zipf: Sendable {
     private let ids: [Int]
     private let cumulative: [Double]

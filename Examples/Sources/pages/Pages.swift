@@ -15,7 +15,7 @@ struct Pages {
         articles.get { _, _ in try await page(title: "Articles") }
         articles.get(":id") { _, context in try await page(title: "Article \(context.parameters.require("id", as: Int.self))") }
 
-        // A prebuilt page is the baseline with which `Examples/measure-pages` compares the cached pages.
+        // `Examples/measure-pages` uses this prebuilt page as the baseline for the cached pages.
         let constant = html(title: "Constant", text: text)
         router.get("constant") { _, _ in constant }
 

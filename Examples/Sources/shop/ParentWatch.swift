@@ -2,8 +2,8 @@ import Foundation
 
 /// Terminates this process when its parent process exits.
 enum ParentWatch {
-    /// Starts a thread that reads standard input until EOF. The kernel closes that pipe when the parent exits, even if the parent is
-    /// killed. The thread then requests a graceful shutdown, and forces an exit if that takes longer than five seconds.
+    /// Starts a thread that reads standard input until EOF. Standard input is a pipe from the parent, and the kernel closes it even if the
+    /// parent is killed. At EOF, the thread requests a graceful shutdown. It forces an exit if the shutdown takes more than five seconds.
     static func start() {
         let thread = Thread {
             var byte: UInt8 = 0

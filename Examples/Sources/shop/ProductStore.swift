@@ -3,12 +3,12 @@ import GRDB
 import ShopAPI
 import Synchronization
 
-/// The error that queries throw during a simulated outage. Tests and the demo cause one by creating the file `<database>.down`.
+/// The error that queries throw during a simulated outage. Tests and the demo start an outage by creating the file `<database>.down`.
 struct DatabaseDown: Error {}
 
 /// The shop's SQLite database, which also counts the queries that it serves.
 ///
-/// Each read is delayed to simulate a remote database, so that several callers really do wait for the same product at the same time.
+/// Each read is delayed to simulate a remote database. The delay gives concurrent requests for the same product time to overlap.
 final class ProductStore: Sendable {
     private let pool: DatabasePool
     private let queryDelay: Duration
@@ -19,8 +19,8 @@ final class ProductStore: Sendable {
 
     private struct Queries {
         var total = 0
-        /// The query counts of the initial products, indexed by product ID. To keep the array bounded, queries for any other product count
-        /// only towards `total`.
+        /// The query counts of the initial products, indexed by product ID. Other products are counted only in `total`, so that the array
+        /// cannot grow.
         var byProduct: [Int]
     }
 

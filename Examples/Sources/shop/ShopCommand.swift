@@ -55,7 +55,7 @@ struct ShopCommand: AsyncParsableCommand {
 
         // Services stop in reverse order, so the peer is still running while the server answers its last requests.
         //
-        // When one service ends or fails, shut the other down gracefully. By default it would be cancelled, and a cancelled peer cannot
+        // When one service ends or fails, shut down the other service gracefully. The default is to cancel it, but a cancelled peer cannot
         // hand off its entries.
         let services = [peer as any Service, server].map {
             ServiceGroupConfiguration.ServiceConfiguration(

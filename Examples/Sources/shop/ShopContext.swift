@@ -4,8 +4,8 @@ import Logging
 import NIOCore
 import ShopAPI
 
-/// The shop's request context. It lowers the body size limit, because a product is only a few hundred bytes, and sorts JSON keys so that
-/// responses are easy to compare.
+/// The shop's request context. It lowers the body size limit, because a product takes only a few hundred bytes. It also sorts JSON keys, so
+/// that responses are easy to compare.
 struct ShopContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     var maxUploadSize: Int { 64 * 1024 }

@@ -62,9 +62,9 @@ struct ShopRoutes: Sendable {
 
     /// Saves a product to the database and then invalidates it in the cache.
     ///
-    /// Calling `set` would be unsafe. If two instances save the same product at once, the database could keep one version and the cache the
-    /// other. Every instance would then serve the wrong product until the entry expires. `invalidate` stores no value that could be wrong,
-    /// and it keeps any load that started earlier from storing its result.
+    /// Calling `set` would be unsafe. If two instances save the same product at once, the database and the cache could keep different
+    /// versions. Every instance would then serve the wrong version until the entry expires. `invalidate` is safe because it stores no
+    /// value. It also prevents any load that started earlier from storing its result.
     private func put(_ request: Request, _ context: ShopContext) async throws -> EditedResponse<Product> {
         let id = try productID(context)
         let product = try await request.decode(as: ProductBody.self, context: context).product(id: id)

@@ -6,10 +6,11 @@ extension CachePeerConfiguration {
     public struct Admin: Sendable, Hashable {
         /// The IP address or host name to listen on. Defaults to 127.0.0.1, which only this machine can reach.
         public var host: String
-        /// The port to listen on, 0...65,535. Defaults to 7601. Port 0 lets the system choose (``CachePeer/adminAddress``).
+        /// The port to listen on, 0...65,535. Defaults to 7601. With 0, the system picks a port, which ``CachePeer/adminAddress`` reports.
         public var port: Int
-        /// The token that protects `/` and `/metrics`, 16...256 printable ASCII characters. A token is required unless `host` is a loopback
-        /// address. Clients send the token unencrypted, as a Bearer token or a Basic password with any user name. Probes need no token.
+        /// The token that protects `/` and `/metrics`. It must have 16...256 printable ASCII characters, and is required unless `host` is a
+        /// loopback address. Probes need no token. Clients send the token unencrypted, either as a Bearer token or as the password for
+        /// Basic authentication. Any user name is accepted.
         public var token: String?
 
         /// Creates the settings of an admin port.

@@ -4,7 +4,7 @@ internal import PeerCacheAdmin
 extension CachePeerConfiguration {
     /// A recommendation to change a setting, based on the running cluster. It appears at the top of the admin page and is logged once.
     public enum Advice: String, Sendable, Hashable, Codable, CaseIterable {
-        /// For ten minutes, reads of a cache have been slower on average than calling its loader directly.
+        /// Reading from a cache has been slower on average than calling its loader directly, and this has lasted for ten minutes.
         case uselessCache
         /// The loader of a cache nearly always takes longer than ``CacheOptions/softTimeout``.
         case softTimeout

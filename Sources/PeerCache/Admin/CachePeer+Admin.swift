@@ -10,7 +10,7 @@ extension CachePeer {
 
     /// Runs `body` while the admin port is open, if one is configured.
     func withAdmin(_ body: () async throws -> Void) async throws {
-        // The port cannot be opened if the event loops have been shut down. In that case, run `body` anyway, because it reports the error.
+        // If the event loops have been shut down, the port cannot be opened. Run `body` anyway, so that `body` reports the error.
         guard let settings = configuration.admin, await configuration.eventLoopGroup.next().perform({}) else { return try await body() }
         let server = AdminServer(source: PeerAdminSource(peer: self), token: settings.token)
         do { try await server.start(host: settings.host, port: settings.port, group: configuration.eventLoopGroup) } catch {

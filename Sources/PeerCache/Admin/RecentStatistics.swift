@@ -28,7 +28,7 @@ final class RecentStatistics: Sendable {
             missRatioEstimate = stats.missRatioEstimate
         }
 
-        /// Returns each cache's activity between `earlier` and this sample. A cache that is missing from `earlier` counts from zero.
+        /// Returns each cache's activity between `earlier` and this sample. If a cache is missing from `earlier`, its totals are used.
         func deltas(since earlier: Sample?) -> [CacheSample] {
             let before = earlier?.caches ?? []
             return caches.enumerated().map { index, totals in totals.since(index < before.count ? before[index] : nil) }
@@ -41,7 +41,7 @@ final class RecentStatistics: Sendable {
         var loadTrend: [UInt64] = []
         /// When each cache's loads began to fail, by cache index. An entry is removed after ten seconds in which all loads succeed.
         var failingSince: [Int: Int64] = [:]
-        /// When each cache's reads became slower than its loads, by cache index. Reads and loads are compared by their one-minute averages.
+        /// The time at which each cache's reads became slower than its loads, by cache index. The comparison uses one-minute averages.
         var slowerThanLoaderSince: [Int: Int64] = [:]
         var startedAt: Int64?
         var digest: (value: UInt64, since: Int64)?
@@ -58,7 +58,7 @@ final class RecentStatistics: Sendable {
     init(_ configuration: CachePeerConfiguration, hotKeys: HotKeys, redisPorts: RedisPortMonitor) {
         (self.configuration, self.hotKeys, self.redisPorts) = (configuration, hotKeys, redisPorts)
     }
-    /// Returns the last minute's hit ratio, and estimates of it with half and with twice the memory. Returns nil if there were no reads.
+    /// Returns the last minute's hit ratio, or nil if there were no reads. Includes estimates for half and for twice as much memory.
     func hitRatios(_ stats: PeerStatistics) -> HitRatios? {
         let now = Sample(stats), before = state.withLock { $0.samples.first }, deltas = now.deltas(since: before)
         let reads = deltas.reduce(0.0) { $0 + Double($1.readCount) }
@@ -155,8 +155,8 @@ final class RecentStatistics: Sendable {
     }
 
     private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
-        // A hot key's count halves every 30 s, so at a steady rate it equals the reads of the last 30 s / ln 2 = 43.3 s. Dividing the count
-        // by that period gives reads per second. If the peer has only just started, the period is shorter.
+        // A hot key's count halves every 30 s. At a steady rate, the count therefore equals the number of reads in 43.3 s (30 s / ln 2).
+        // Dividing by that period gives reads per second. The period is shorter if the peer has only just started.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
         return hotKeys.top(20).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }

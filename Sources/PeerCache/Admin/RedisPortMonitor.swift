@@ -3,7 +3,6 @@ internal import PeerCacheAdmin
 
 /// The counters of one Redis port. `PeerCacheRedis` passes them to the peer, because this module cannot import `PeerCacheRedis`.
 package struct RedisPortCounters: Sendable {
-    /// The number of client connections that are open.
     package var clients: Int
     package var clientsMax: Int
     /// The number of commands received since the port opened.

@@ -2,8 +2,9 @@ internal import PeerCacheMembership
 internal import PeerCacheTestTools
 internal import SharedSimulation
 
-/// A simulated cluster for the gossip benchmarks. It waits for the cluster to converge, injects failures, and records how long each peer
-/// takes to detect them. A seat is a simulated host on which one process runs at a time.
+/// A simulated cluster for the gossip benchmarks. It injects failures and records how long each peer takes to detect them.
+///
+/// A *seat* is a simulated host that runs one process at a time.
 final class GossipLab {
     static let second: Int64 = 1_000_000_000
     let cluster: SimulatedCluster
@@ -11,7 +12,7 @@ final class GossipLab {
     private var random: SeededRandom
     private var lostAt: [Int: Int64] = [:]  // Keyed by process number. It is never iterated, so its order does not matter.
     private var known: [Int64] = []
-    // The failures that each observer has detected, encoded as observer × 2^20 + failed process. The set is never iterated.
+    // The failures detected so far. Each element is `observer << 20 | failedProcess`. The set is never iterated.
     private var isKnown: Set<Int> = []
 
     init(_ size: Int, lossPercent: UInt32, transport: GossipTransport = .streams, _ configuration: GossipConfiguration, seed: UInt64) {
@@ -51,8 +52,8 @@ final class GossipLab {
     func duration(_ range: ClosedRange<Int64>) -> Int64 { random.duration(range) }
     func shuffledSeats() -> [Int] { (0..<size).shuffled(using: &random) }
 
-    /// Fails the processes on `seats` and measures how long the surviving peers take to notice. Returns one duration for each combination
-    /// of failed process and unpaused survivor. If a survivor does not notice in time, its duration is `limit`.
+    /// Makes the processes on `seats` fail, and measures how long each survivor takes to detect each failure. Paused survivors are skipped.
+    /// A failure that is not detected in time is reported with the duration `limit`.
     func failAndMeasureDetection(_ seats: [Int], silently: Bool, limit: Int64 = 60_000_000_000) -> [Int64] {
         lostAt.removeAll()
         known.removeAll()
@@ -76,8 +77,8 @@ final class GossipLab {
         pause(2 * Self.second...6 * Self.second)
     }
 
-    /// Runs the cluster without failures. Returns the number of false positives and the bytes that each peer sends per second. `bytes` is
-    /// the size of the gossip messages, and `wire` is the size of all packets.
+    /// Runs the cluster without failures and measures its traffic, in bytes per peer and second. `bytes` counts only the gossip messages,
+    /// while `wire` counts all packets. `wrong` is the number of false positives.
     func measureIdle(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
         let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.falsePositives.count
         cluster.advance(by: seconds * Self.second)

@@ -1,6 +1,6 @@
 /// One failure detection measurement together with its target.
 public struct GossipMeasurement: Sendable {
-    /// The dotted name of the measurement, which consists of the table, the cluster size, the loss rate and the measured quantity.
+    /// The name of the measurement. Its parts are separated by dots: the table, the cluster size, the loss rate and the measured quantity.
     public var metric: String
     /// The measured value.
     public var value: Double
@@ -72,7 +72,8 @@ public struct GossipOptions: Sendable {
 }
 
 extension [Int64] {
-    /// Returns a percentile of nanosecond durations in seconds, or 0 if the array is empty. The array does not need to be sorted.
+    /// Returns a percentile of the durations, converted from nanoseconds to seconds. Returns 0 if the array is empty. The array does not
+    /// need to be sorted.
     func seconds(atPercent percent: Int) -> Double {
         if isEmpty { return 0 }
         let sorted = sorted()

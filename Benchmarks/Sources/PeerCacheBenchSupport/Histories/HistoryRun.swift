@@ -3,14 +3,15 @@ internal import SharedSimulation
 /// Runs and checks one simulated history for `peercache-sim`. There are two kinds of history. `SimulatedQuorum` runs a short history of a
 /// strict cache, which must be linearizable. `SimulatedReplicas` runs a deploy of a primary-backup cache.
 public struct HistoryRun: Sendable {
-    /// The names of all profiles. Besides the strict profiles and `fast`, there are these:
+    /// The names of all profiles. The profiles for strict caches come first. The others simulate a primary-backup cache:
     ///
+    /// - `fast` is a short deploy without partitions.
     /// - `long` is a deploy with 2,000 operations.
     /// - `counters` is a deploy in which keys are incremented.
     /// - `loads` is a deploy with tags, expired values, failing loaders and caller-supplied loaders.
     /// - `pauses` suspends peers for a while.
-    /// - `surge` has several peers, each with several caches, join and leave at once.
-    /// - `sessions` requires values without a data source to survive every kind of fault.
+    /// - `surge` makes several peers join and leave at the same time. Each peer has several caches.
+    /// - `sessions` stores values that cannot be reloaded, and checks that they survive every kind of fault.
     /// - `full` adds memory pressure to `sessions`.
     public static var profiles: [String] { strict + ["fast", "long", "counters", "loads", "pauses", "surge", "sessions", "full"] }
     /// The names of the deliberate bugs that can be injected to verify that the checks detect them.
@@ -37,8 +38,8 @@ public struct HistoryRun: Sendable {
 
     /// Returns the default profile for a seed. Most seeds get a strict profile, because the other profiles take 200 times as long to run.
     public static func profile(of seed: UInt64) -> String {
-        // Each scenario also uses remainders of the seed to choose its settings. The divisors here are primes, so that the choice of
-        // profile is independent of those settings. `surge` is rare because it takes seconds to run.
+        // A scenario chooses its settings by taking the seed modulo small numbers. The divisors here are primes, so the choice of profile
+        // is independent of those settings. `surge` is rare because it takes seconds to run.
         if seed % 787 == 0 { return "surge" }
         if seed % 499 == 0 { return "full" }
         if seed % 181 == 0 { return "sessions" }
@@ -52,7 +53,7 @@ public struct HistoryRun: Sendable {
     /// Runs the history for a seed.
     /// - Parameters:
     ///   - profile: One of ``profiles``. An unknown name is treated like `long`.
-    ///   - mutant: One of ``mutants``. The mutants for primary-backup caches choose their own profile.
+    ///   - mutant: One of ``mutants``. A mutant for primary-backup caches has its own scenario, so `profile` is ignored.
     public init(seed: UInt64, profile: String, mutant: String? = nil, shared: Shared, trace: ((String) -> Void)? = nil) throws {
         let replicaMutant = mutant.flatMap { SimulatedReplicas.Mutant(rawValue: $0) }
         if replicaMutant != nil || !Self.strict.contains(profile) {

@@ -1,7 +1,7 @@
 internal import SharedSimulation
 
-/// The result of one simulated deploy, for the `replicas` command. Peers join, leave and, for some seeds, crash while keys are written and
-/// read. See `SimulatedReplicas`.
+/// The result of one simulated deploy, for the `replicas` command. Peers join and leave while keys are written and read. Some seeds also
+/// make peers crash. See `SimulatedReplicas`.
 public struct ReplicaRun: Sendable {
     /// The seed that reproduces this run.
     public let seed: UInt64

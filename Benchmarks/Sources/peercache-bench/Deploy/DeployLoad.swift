@@ -30,7 +30,7 @@ final class DeployLoad: @unchecked Sendable {
 
     var failures: Int { state.withLock { $0.failures } }
 
-    /// Returns the highest ratio of loader calls to reads in any one second after the call to ``mark()``.
+    /// Returns the ratio of loader calls to reads in the worst second after the call to ``mark()``.
     func worst(_ log: LoadLog) -> Double {
         state.withLock { state in
             state.reads.filter { $0.key >= state.markedAt / 1_000_000_000 && $0.value > rate / 4 }
@@ -38,7 +38,7 @@ final class DeployLoad: @unchecked Sendable {
         }
     }
 
-    /// Runs an open-loop load, in which each read starts on schedule regardless of how long earlier reads take.
+    /// Generates open-loop load. Each read starts on schedule, regardless of how long earlier reads take.
     func run() async {
         await withDiscardingTaskGroup { group in
             let start = Clock.nanoseconds

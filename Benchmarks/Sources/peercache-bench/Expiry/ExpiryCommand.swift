@@ -40,7 +40,8 @@ struct ExpiryCommand: AsyncParsableCommand {
         for round in 1...rounds {
             for policy in try StoreSubject.Policy.list(policies) {
                 Report.progress("expiry, \(policy.rawValue): round \(round) of \(rounds)")
-                // Do not repeat a round that other processes disturbed, because a round takes too long. The report shows the interference.
+                // A round takes too long to repeat, so keep its result even if other processes interfered. The report shows the
+                // interference.
                 let result = try await interference.measure(attempts: 1) { try await self.round(policy, workload, keys) }
                 let name = "expiry.\(policy.rawValue)"
                 for (percentile, label) in [(50.0, "p50"), (99.0, "p99"), (99.9, "p99.9"), (99.99, "p99.99"), (100.0, "max")] {

@@ -3,8 +3,9 @@ import Histogram
 import PeerCacheBenchSupport
 import Synchronization
 
-/// A latency histogram for one thread. `@unchecked Sendable` is safe because only that thread records, and others read only after it has
-/// finished.
+/// A latency histogram for one thread.
+///
+/// `@unchecked Sendable` is safe because only one thread writes to the histogram. Other threads read it after the writer has finished.
 final class LatencyRecorder: @unchecked Sendable {
     /// The latencies in nanoseconds, up to one minute, with a precision of 1 %.
     private var histogram = Histogram<UInt64>(highestTrackableValue: 60_000_000_000, numberOfSignificantValueDigits: .two)

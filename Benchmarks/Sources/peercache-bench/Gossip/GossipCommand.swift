@@ -56,7 +56,7 @@ struct GossipCommand: AsyncParsableCommand {
         }
     }
 
-    /// Writes a line without buffering, even to a file, because a full run takes minutes.
+    /// Writes a line without buffering. A full run takes minutes, so results should appear at once even if the output is a file.
     private func write(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 
     private struct Line: Encodable {

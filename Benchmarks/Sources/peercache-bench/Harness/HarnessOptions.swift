@@ -34,15 +34,15 @@ struct HarnessOptions: ParsableArguments {
 
     var value: ByteBuffer { ByteBuffer(bytes: Workload.value(bytes: valueSize)) }
 
-    /// Returns the megabytes that each peer needs to store its share of the keys without evictions, with headroom for uneven shares. The
-    /// result is capped so that all peers together use at most half of the machine's memory.
+    /// Returns the megabytes that each peer needs to store its share of the keys without evictions. The result includes headroom, because
+    /// the shares are uneven. It is capped so that the peers together use at most half of the machine's memory.
     func memoryMegabytes(peers: Int, copies: Int) -> Int {
         let share = min(copies, peers) * keys / peers * 2, half = Int(ProcessInfo.processInfo.physicalMemory) >> 21
         return min(max(buffersMegabytes, (share * (valueSize + 200)) >> 20), max(64, half / peers))
     }
 
-    /// The megabytes of memory that a peer needs so that one connection can buffer a value for every caller. A connection may use only a
-    /// sixteenth of the peer's memory in each direction, so the peer needs 16 times the total size of the buffered values.
+    /// The memory that a peer needs for its connection buffers, in megabytes. One connection must be able to buffer a value for every
+    /// caller. A connection may use only a sixteenth of the peer's memory in each direction, so the size is multiplied by 16.
     var buffersMegabytes: Int { max(64, 16 * min(callers, 64) * valueSize >> 20) }
 
     func load(_ caches: [MixedLoad.Cache]) throws -> MixedLoad {

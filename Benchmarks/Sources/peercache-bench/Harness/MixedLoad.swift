@@ -50,7 +50,7 @@ struct MixedLoad: Sendable {
         return result
     }
 
-    /// The counters of one caller. During the run, the only other reader is the progress task.
+    /// The counters of one caller. The progress task reads them while the caller is running.
     private final class Tally: Sendable {
         let gets = Atomic<Int>(0), sets = Atomic<Int>(0), absent = Atomic<Int>(0), failed = Atomic<Int>(0)
         let failure = Mutex<String?>(nil)

@@ -14,8 +14,7 @@ struct ReadSources {
         }
     }
 
-    /// Adds one measurement for each source of reads, such as the near cache. The measurement is the percentage of reads that the source
-    /// served after the snapshot `before` was taken.
+    /// Adds the percentage of reads that each source served, such as the near cache. Only reads made after the snapshot `before` count.
     func add(since before: ReadSources, _ name: String, into measurements: inout Measurements) {
         let parts: [(String, UInt64)] = [
             ("near", near - before.near), ("ownStore", own - before.own), ("peer", peer - before.peer),

@@ -1,5 +1,5 @@
-/// The target hit ratios, in percent of requests. Each is the best result among prototypes of LRU, S3-FIFO and a W-TinyLFU with three LRU
-/// lists.
+/// The target hit ratios, in percent. Each target is the best result that one of three prototypes achieved. The prototypes were LRU,
+/// S3-FIFO, and W-TinyLFU with three LRU lists.
 enum HitRatioReference {
     static let rows: [(trace: String, cells: [(capacity: Int, best: Double)])] = [
         ("oltp", [(250, 24.59), (500, 32.65), (1000, 40.81), (2000, 46.97), (5000, 55.86)]),

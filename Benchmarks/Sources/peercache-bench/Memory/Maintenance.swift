@@ -30,7 +30,7 @@ final class ResidentMemoryMonitor: Sendable {
     struct MonitorResult: Sendable {
         /// How many seconds the memory took to drop to the target and stay there, or nil if that never happened.
         var reached: Double?
-        /// The resident bytes after five seconds, according to the last sample up to that time.
+        /// The resident memory in bytes, from the last sample taken in the first five seconds.
         var residentAfter5s = 0
     }
     private let state = Mutex(MonitorResult())

@@ -42,7 +42,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
         ]
     }
 
-    /// Writes new keys with values of varying sizes until the total is 20 times the limit.
+    /// Writes new keys with values of varying sizes. Stops when the bytes written add up to 20 times the memory limit.
     private func churn(_ policy: StoreSubject.Policy) throws -> [MemoryMeasurement] {
         let limit = shape.limitMegabytes << 20, total = limit * 20
         let value = Workload.value(bytes: Self.sizeMax)

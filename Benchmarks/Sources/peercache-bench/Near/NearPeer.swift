@@ -20,7 +20,7 @@ final class NearPeer<Value: Sendable>: Sendable {
         configuration.security = .insecure
         configuration.leaveGrace = .zero
         configuration.logger.logLevel = .error  // Standard output is reserved for the results.
-        // The near cache gets an eighth of the memory, which must be enough to avoid any eviction.
+        // The near cache gets only an eighth of the peer's memory. Reserve enough that the near cache never evicts a key.
         configuration.memory = .bytes(max(256 << 20, workload.keyCount * 400 * 8))
         configuration.admin = Scraping.admin
         let peer = try CachePeer(configuration: configuration)

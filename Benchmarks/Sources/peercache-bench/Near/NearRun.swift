@@ -2,8 +2,8 @@ import ArgumentParser
 import PeerCache
 import Synchronization
 
-/// A benchmark loop that calls `peek` for one value type. The loop is written out for each type instead of being generic, so that it calls
-/// `peek` with concrete types, as an application does.
+/// A benchmark loop that calls `peek` for one value type. Applications call `peek` with concrete types, so each type has its own copy of
+/// the loop instead of sharing a generic one.
 protocol NearRun: AnyObject, Sendable {
     var name: String { get }
     func peek(work thread: Int) -> (operations: Int, misses: Int)

@@ -8,8 +8,8 @@ enum Headlines {
         var metric: String
         /// The system that the result is compared with, or nil if there is no comparison.
         var other: String?
-        /// Whether to derive the time per operation from a single caller's throughput. This is more precise than the latencies from
-        /// redis-benchmark, which come in steps of 8 µs.
+        /// Whether the row shows the time per operation, computed from a single caller's throughput. The latencies that redis-benchmark
+        /// reports are less precise, because they come in steps of 8 µs.
         var showsTimePerOperation = false
     }
 
@@ -33,8 +33,8 @@ enum Headlines {
         try page.replacingCharacters(in: start.upperBound..<stop.lowerBound, with: text).write(to: url, atomically: true, encoding: .utf8)
     }
 
-    /// Returns one line for each measured commit, which describes the machine and the versions of the other systems in the table. The
-    /// results can come from several commits, because benchmarks can be rerun individually.
+    /// Describes the machine and the versions of the other systems in the table. Benchmarks can be rerun individually, so the results may
+    /// come from several commits. Each commit gets its own line.
     private static func machines(_ all: [ComparisonResult]) -> String {
         var lines: [(commit: String, machine: Machine)] = []
         for result in all where rows.contains(where: { $0.metric.hasPrefix(result.heading.comparison + ".") }) {
@@ -69,7 +69,7 @@ enum Headlines {
         return Report.markdown(shown)
     }
 
-    /// A number as the table displays it. The value is rounded too, so that dividing two displayed numbers gives the displayed ratio.
+    /// A number as the table displays it. `value` is rounded like `text`, so that the displayed ratios agree with the displayed numbers.
     private struct DisplayValue {
         let text: String
         let value: Double

@@ -12,8 +12,8 @@ final class RedisRun: Baseline {
     private let isCluster: Bool
     private let keys: Int
     private let valueBytes: Int
-    /// The most recently measured requests per second, for each command and client count. redis-benchmark cannot run for a given duration,
-    /// so this rate is used to convert the duration of the next run into a number of requests.
+    /// The last measured throughput for each command and client count, in requests per second. redis-benchmark takes a number of requests
+    /// rather than a duration. The throughput is used to estimate how many requests the next run needs.
     private var lastThroughput: [String: Double] = [:]
 
     /// Starts and fills the servers. Returns nil if the system is not installed.
@@ -34,8 +34,8 @@ final class RedisRun: Baseline {
         try fill()
     }
 
-    /// Uses running servers that speak the Redis protocol, and fills them with keys. redis-benchmark connects only to the first server, but
-    /// the reported CPU time covers all servers.
+    /// Uses servers that are already running, and fills them with keys. They must speak the Redis protocol. redis-benchmark connects only
+    /// to the first server, but the reported CPU time covers all servers.
     init(_ servers: [any ListeningProcess], keys: Int, valueBytes: Int) throws {
         (system, isCluster) = (.redis, false)
         (self.servers, self.keys, self.valueBytes) = (servers, keys, valueBytes)

@@ -4,7 +4,7 @@ import NIOCore
 import NIOPosix
 import PeerCache
 
-/// A loopback cluster that consists of child processes and a peer in this process, which issues the calls.
+/// A cluster on the loopback interface. One peer runs in this process and issues the calls. The other peers are child processes.
 final class RpcCluster {
     private let children: [ChildProcess]
     private let running: Task<Void, any Error>
@@ -32,8 +32,8 @@ final class RpcCluster {
         running = Task { [peer] in try await peer.run() }
     }
 
-    /// Starts `count` peer processes and waits until they are listening. If `settings` has no seed, the first process becomes its seed, so
-    /// that the caller can join the same cluster.
+    /// Starts `count` peer processes and waits until they are listening. If `settings` has no seed, the address of the first process is
+    /// added as a seed. The caller can then use `settings` to join the same cluster.
     static func children(_ count: Int, loops: Int, _ kind: RpcKind, _ settings: inout BenchPeer.Settings) throws -> [ChildProcess] {
         let environment = settings.secret.map { [BenchPeer.secretVariable: $0] } ?? [:]
         let arguments =

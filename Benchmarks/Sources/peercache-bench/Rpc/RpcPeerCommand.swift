@@ -40,11 +40,11 @@ struct RpcPeerCommand: AsyncParsableCommand {
         try await running.value
     }
 
-    /// Writes a line without `print`, because flushing the C streams would block on the thread that reads standard input.
+    /// Writes a line without using `print`. Flushing the C streams would block while another thread is reading standard input.
     private func printLine(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 }
 
-/// An instruction for a child peer to run a load against its own cluster. The child replies with ``TimedLatencies``.
+/// Asks a child peer to generate load on the cluster that it belongs to. The child replies with ``TimedLatencies``.
 struct RpcLoadRequest: Codable {
     var operation: RpcLoad.Operation
     var callers: Int

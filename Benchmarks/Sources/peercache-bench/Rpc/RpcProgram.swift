@@ -3,7 +3,7 @@ import Foundation
 
 /// Drives one of two external load generators whose results are compared with PeerCache's:
 /// - The Go program in `Benchmarks/Peers/rpc` calls a memcached server, or calls two groupcache peers over HTTP.
-/// - The C program in `Benchmarks/Peers/floor` provides a baseline by only exchanging bytes between two processes.
+/// - The C program in `Benchmarks/Peers/floor` is the baseline. It does nothing but exchange bytes between two processes.
 final class RpcProgram: Baseline {
     enum System: String { case memcached, groupcache, floor }
 

@@ -52,8 +52,7 @@ struct ScrapeCommand: AsyncParsableCommand {
                     let start = ContinuousClock.now
                     bytes = try await fetch(port, path)
                     measurements.add("scrape.\(path).time", (ContinuousClock.now - start) / .milliseconds(1), "ms")
-                    // The admin page queries the other peers at most once per second. Wait so that every measured request includes that
-                    // query.
+                    // The admin page queries the other peers at most once per second. Wait, so that each measured request triggers a query.
                     if path == "/" { try await Task.sleep(for: .milliseconds(1100)) }
                 }
             }

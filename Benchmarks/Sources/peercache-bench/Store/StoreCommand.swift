@@ -86,7 +86,7 @@ struct StoreCommand: AsyncParsableCommand {
     }
 
     private func set(_ comparison: inout Comparison) async throws {
-        // Each thread cycles through its keys, so a key has long been evicted by the time it is set again.
+        // Each thread cycles through its keys, so each key is evicted long before it is set again.
         let workload = try Workload.cyclic(keyCount: setKeys, threads: options.threadCounts.max() ?? 1)
         let capacity = setKeys / 4
         let runs = try chosenPolicies.map {

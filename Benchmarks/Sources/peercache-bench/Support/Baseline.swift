@@ -37,7 +37,7 @@ extension Measurements {
         add("\(name).answering", answering, "µs", against: baselines.filter { $0.load.answering != nil }) { $0.answering ?? .nan }
     }
 
-    /// Adds one value, paired with each other system's corresponding value.
+    /// Adds one value. For comparison, it also adds the same statistic from each of the `baselines`.
     mutating func add(
         _ metric: String, _ value: Double, _ unit: String, against baselines: [BaselineResult], _ statistic: (LoadResult) -> Double
     ) {

@@ -46,8 +46,8 @@ final class BaselineProgram {
             nanoseconds: answer.nanoseconds, used: answer.used, operations: answer.operations, misses: answer.misses)
     }
 
-    /// Makes this process and its children use the Redis and Valkey versions from `Benchmarks/Peers/build` instead of the installed
-    /// versions, by prepending their directory to `PATH`.
+    /// Prepends the directory of the Redis and Valkey servers from `Benchmarks/Peers/build` to `PATH`. This process and its children then
+    /// use those servers instead of the installed ones.
     static func preferChosenServers() {
         setenv("PATH", "\(folder)/bin:\(ProcessInfo.processInfo.environment["PATH"] ?? "/usr/bin:/bin")", 1)
     }

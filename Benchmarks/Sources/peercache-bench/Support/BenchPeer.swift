@@ -17,7 +17,7 @@ struct BenchPeer {
         /// The shared secret, or nil to disable security.
         var secret: String?
         var memoryMegabytes = 256
-        /// By default there is one copy and no near cache, so every get of another peer's key makes exactly one request.
+        /// The default has one copy and no near cache. Reading a key that another peer owns then always takes exactly one request.
         var options = CacheOptions(copies: 1, nearFor: .zero)
         /// The minimum cluster size, which must be set for strict caches.
         var minimumPeers: Int?

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// The options of the commands that compare PeerCache with other systems by the time that an operation takes on each thread.
+/// The options shared by the commands that compare the time per operation of PeerCache and other systems.
 struct ComparisonOptions: ParsableArguments {
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -64,9 +64,9 @@ struct Comparison {
 
     init(_ options: ComparisonOptions) { usesCPUTime = options.cpuTime }
 
-    /// Runs one round of each system and records the nanoseconds per operation and thread.
+    /// Runs one round of each system and records the average time that a thread takes per operation, in nanoseconds.
     /// - Parameter others: The other systems, each with its own name for the operation.
-    /// - Returns: PeerCache's result.
+    /// - Returns: PeerCache's time per operation.
     @discardableResult
     mutating func runRound(
         _ metric: String, threads: Int, seconds: Double, others: [(program: BaselineProgram, operation: String)],
@@ -89,7 +89,7 @@ struct Comparison {
         return own.mean(ofCPUTime: usesCPUTime)
     }
 
-    /// Runs one round of each of two PeerCache variants on a single thread.
+    /// Compares two PeerCache variants. Each variant runs for one round on a single thread.
     mutating func pair(
         _ metric: String, seconds: Double, subject: @escaping @Sendable (Int) -> (operations: Int, misses: Int),
         peer: (name: String, batch: @Sendable (Int) -> (operations: Int, misses: Int))

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Runs tasks on an event loop, as in a server whose handlers run on their event loops. Such a caller does not have to wake the loop to
-/// send a request, or switch threads to resume.
+/// Runs tasks on an event loop, to imitate a server that runs its handlers there. A task on the loop can send a request without waking
+/// another thread, and can resume without switching threads.
 final class EventLoopTaskExecutor: TaskExecutor {
     private let eventLoop: any EventLoop
 

@@ -5,10 +5,11 @@ struct InterferenceMonitor {
     /// A measurement is accepted if other processes used at most this many cores while it ran.
     static let otherCoresMax = 0.1
 
-    /// The CPU use of other processes, in cores, during each accepted measurement.
+    /// The number of cores that other processes used during each accepted measurement.
     private(set) var others: [Double] = []
 
-    /// Repeats `body` until no other process disturbs it. If all attempts are disturbed, returns the result of the least disturbed attempt.
+    /// Repeats `body` until an attempt runs without interference from other processes. If no attempt does, returns the result of the
+    /// attempt with the least interference.
     /// - Parameter process: Another process that is being measured. Its CPU use does not count as interference.
     mutating func measure<Result>(
         process: Int32? = nil, attempts: Int = 4, _ body: () async throws -> Result

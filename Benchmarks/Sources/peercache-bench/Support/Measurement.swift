@@ -1,6 +1,6 @@
 import Foundation
 
-/// The values of one metric, one per round. It can also hold another system's values from the same rounds for comparison.
+/// The values of one metric, with one value for each round. For comparison, it can also hold another system's values from the same rounds.
 struct Measurement {
     /// The stable, dotted name of the metric, for example `rpc.get.50.global.throughput`.
     var metric: String
@@ -19,7 +19,7 @@ struct Measurements {
     private(set) var all: [Measurement] = []
     private var positions: [String: Int] = [:]
 
-    /// Adds one round's value. A metric that is compared with several systems gets a separate line for each of them.
+    /// Adds one round's value. If a metric is compared with several systems, each comparison gets its own line in the report.
     mutating func add(_ metric: String, _ value: Double, _ unit: String, peer: (name: String, value: Double)? = nil) {
         let line = peer.map { "\(metric) \($0.name)" } ?? metric
         let position = positions[line] ?? all.count

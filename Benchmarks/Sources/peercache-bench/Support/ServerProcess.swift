@@ -14,8 +14,8 @@ final class ServerProcess: ListeningProcess {
     let processIdentifier: Int32
     private let shell: ChildProcess
 
-    /// Starts a Redis server without persistence. The server still needs a directory, because a Redis replica saves the data that it
-    /// receives from its primary to disk.
+    /// Starts a Redis server without persistence. The server still needs a directory, because a Redis replica writes to disk when it
+    /// receives data from its primary.
     static func redis(_ options: String = "", system: RedisRun.System = .redis) throws -> ServerProcess {
         try ServerProcess("\(system)-server --port PORT --bind 127.0.0.1 --dir FOLDER --save '' --appendonly no \(options)")
     }
@@ -47,7 +47,7 @@ final class ServerProcess: ListeningProcess {
 
     func stop() { shell.stop() }
 
-    /// Returns a port that the kernel picked. The port is free again on return, and the kernel is unlikely to reuse it soon.
+    /// Asks the kernel for a free port. The port is released before this method returns, but the kernel is unlikely to reuse it soon.
     private static func freePort() throws -> Int {
         let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(descriptor) }

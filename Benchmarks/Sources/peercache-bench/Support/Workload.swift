@@ -15,7 +15,7 @@ final class Workload: Sendable {
     ///   - length: The number of requests after which a thread's sequence repeats.
     convenience init(keyCount: Int, threads: Int, skew: Double, length: Int, seed: UInt64) throws {
         var random = SplitMix(state: seed)
-        // Assign ranks randomly, so that keys that are adjacent in memory do not have similar popularity.
+        // Assign the ranks randomly. Otherwise, keys with similar popularity would be adjacent in memory.
         let numbers = Array(0..<UInt32(keyCount)).shuffled(using: &random)
         let zipf = Zipf(count: keyCount, skew: skew)
         try self.init(
@@ -56,8 +56,10 @@ final class Workload: Sendable {
     static func value(bytes: Int) -> [UInt8] { (0..<bytes).map { UInt8(truncatingIfNeeded: $0 | 1) } }
 }
 
-/// One thread's request sequence and its position in it. `@unchecked Sendable` is safe because only one thread uses it at a time, and
-/// threads are started and joined around each use.
+/// One thread's request sequence and current position.
+///
+/// `@unchecked Sendable` is safe because only one thread uses an instance at a time. Each run waits for its threads to finish before the
+/// next run starts.
 final class ThreadWork: @unchecked Sendable {
     static let batch = 1024
 
