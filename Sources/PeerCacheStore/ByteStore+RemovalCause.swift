@@ -16,10 +16,10 @@ extension ByteStore {
         withShard(of: id, key) { $0.lastRemoval(id, $1, now: now) }
     }
 
-    /// Estimates how the hit count would change with half and with double the memory.
+    /// Estimates how the number of hits would change if the memory limit were halved or doubled.
     /// - Parameter memory: The current statistics of this store.
     package func missRatioEstimate(_ memory: StoreStatistics) -> MissRatioEstimate {
-        // The overhead of partly filled pages and sketches grows with the limit. `fixedBytes` does not grow that way, so it is left out.
+        // Sketches and partly filled pages take a constant share of the limit. `fixedBytes` does not, so it is subtracted here.
         let overheadFraction = Double(max(0, memory.usedBytes - memory.entryBytes - fixedBytes)) / Double(max(1, memory.limit))
         // Caches with a quota are not sampled, and their size does not depend on the limit.
         let quotaBytes = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }

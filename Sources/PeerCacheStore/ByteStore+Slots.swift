@@ -41,15 +41,15 @@ extension ByteStore {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.slots.isStored(slot.index) } ?? false
     }
 
-    /// Returns whether a slot has no entries and no watermarks, in which case there is nothing to transfer. A slot that is not stored
-    /// counts as empty. This takes O(neighbouring entries in the index).
+    /// Returns `true` if a slot has nothing to transfer, because it has no entries and no watermarks. A slot that is not stored counts as
+    /// empty. The cost depends on how many entries of other slots lie next to this slot in the index.
     package func isEmpty(_ slot: Slot) -> Bool {
         shard(ofSlot: slot.index)?.pointee.withLock { $0.isEmpty(slot.index) } ?? true
     }
 
-    /// Raises a bucket's eviction watermark in O(1), without dropping any entries. It has no effect if the watermark is already as high or
-    /// the slot is not stored. In stores below 8 MiB, neighbouring buckets of the slot share the watermark.
-    /// - Parameter cacheWatermark: Returns the stamp to which a cache's own watermark is raised. By default, that stamp is `stamp`.
+    /// Raises a bucket's eviction watermark in O(1), without dropping any entries. The watermark is unchanged if it is already at least
+    /// `stamp`, or if the slot is not stored. In stores below 8 MiB, neighbouring buckets of a slot share one watermark.
+    /// - Parameter cacheWatermark: Some caches also have their own watermark. This returns its new stamp, which defaults to `stamp`.
     package func raiseWatermark(of bucket: BucketIndex, to stamp: Stamp, cacheWatermark: ((CacheIndex) -> Stamp)? = nil) {
         shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
             shard.slots.raiseWatermark(bucket, to: stamp)

@@ -8,8 +8,8 @@ extension ByteStore {
 
     package var tagLog: TagRemovalLog { shared.tags.pointee }
 
-    /// Applies tag removals. Each record holds a tag and a clock reading, and removes the values with that tag unless they were written
-    /// later. Reads miss the removed values as soon as this method returns.
+    /// Applies tag removals. Each record holds a tag and a time. It removes the values with that tag that were written at or before that
+    /// time. As soon as this method returns, reading a removed value is a miss.
     ///
     /// This normally takes constant time per record. If the log fills up faster than ``sweepRemovedTags(workMax:)`` can make room, this
     /// method first finishes the sweep on the calling thread.
@@ -28,8 +28,8 @@ extension ByteStore {
         }
     }
 
-    /// Drops a cache's tagged values that were written at or before `clock`. This takes O(entries in the store). It is the fallback for a
-    /// peer that missed tag removals whose records the other peers have already discarded.
+    /// Drops a cache's tagged values that were written at or before `clock`, in O(entries in the store). This is the fallback when this
+    /// peer has missed some tag removals, and the other peers no longer have the records of those removals.
     package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
         if tagLog.hasDroppedAll(in: cache, through: clock) { return }
         defer { tagLog.recordDroppedAll(in: cache, through: clock) }
@@ -39,8 +39,8 @@ extension ByteStore {
         }
     }
 
-    /// Continues to drop values whose tags were removed, so that the ``TagRemovalLog`` can discard its older records. Call this regularly.
-    /// - Parameter workMax: About how many entries and tags to examine.
+    /// Runs the next part of the sweep, which drops values whose tags were removed. Call this regularly, because the ``TagRemovalLog`` can
+    /// discard its older records only after a complete sweep. The call examines about `workMax` entries and tags.
     package func sweepRemovedTags(workMax: Int) {
         for _ in 0..<max(1, workMax / Self.tagSweepWorkPerLock) {
             guard tagLog.maintenance.withLock({ continueTagSweep(&$0) }) else { return }
@@ -102,8 +102,8 @@ extension Shard {
 
     /// Whether an incoming value must be discarded because one of its tags has already been removed.
     ///
-    /// Discarding a value raises the bucket's eviction watermark, which could reject other keys that are still being transferred. To avoid
-    /// that, the store accepts a written or transferred value if a later sweep is sure to drop it. Until then, reads miss the value.
+    /// Discarding a value raises the bucket's eviction watermark. The store might then reject other keys that are still being transferred.
+    /// So the store accepts a written or transferred value if a later sweep is sure to drop it. Reads treat such a value as a miss.
     @inline(never)
     func mustDiscardForRemovedTag(_ request: WriteRequest, _ stamp: Stamp) -> Bool {
         let log = shared.tags.pointee

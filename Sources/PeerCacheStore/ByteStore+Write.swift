@@ -5,7 +5,7 @@ extension ByteStore {
     /// The maximum number of attempts to make room before a write is discarded. A few are enough, unless other writers keep taking the
     /// memory that was freed.
     private static let roundsMax = 4096
-    /// During this many initial attempts to make room, a writer prefers to evict from another shard that has much older values.
+    /// In its first `donorRoundsMax` attempts to make room, a writer prefers to evict from another shard that has much older values.
     private static let donorRoundsMax = 4
 
     /// Stores a value with a new stamp. If the value cannot be stored, the old value is removed and the result is `.discarded`. The
@@ -29,11 +29,11 @@ extension ByteStore {
         }
     }
 
-    /// Writes a tombstone, even if the key has no entry. This works like ``set(_:_:value:tags:ttl:now:makeStamp:)``. A result of `.discarded`
-    /// means that only the eviction watermark records the removal.
+    /// Writes a tombstone, even if the key has no entry. This works like ``set(_:_:value:tags:ttl:now:makeStamp:)``. A result of
+    /// `.discarded` means that only the eviction watermark records the removal.
     /// - Parameters:
-    ///   - version: The source version, for versioned caches. If it is `nil` for such a cache, the entry is dropped whatever its version,
-    ///     and the result is `.discarded`.
+    ///   - version: The source version, for versioned caches. If you pass `nil` for a versioned cache, the entry is dropped regardless of
+    ///     its version, and the result is `.discarded`.
     ///   - keepUntil: The time until which the tombstone is kept, if memory allows.
     package func remove(
         _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, keepUntil: Tick, now: Tick, makeStamp: (Stamp) -> Stamp?

@@ -32,7 +32,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     let minimumLimit: Int
     let sweepState = Lock(SweepState())
     let expiryHand = Atomic<Int>(0)
-    /// The number of times that a cache has been cleared.
+    /// Counts the clear operations on all caches of this store.
     let clearCount = Atomic<Int>(0)
     /// The indices of the caches that have a quota.
     let quotas = Lock<[UInt16]>([])

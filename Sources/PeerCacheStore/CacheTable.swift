@@ -1,10 +1,10 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// A cache's settings and *watermark*, shared by all shards. The watermark is the stamp up to which the cache has been cleared.
+/// A cache's settings and *watermark*, shared by all shards. Clearing the cache removes the entries with stamps up to the watermark.
 struct CacheState: ~Copyable {
-    /// The clock part of the watermark's stamp. It decreases only if the peer's clock moves backwards. The stamp's origin part does not fit
-    /// into this word, so it is kept under the table's lock. The origin is only needed to compare two stamps whose clocks are equal.
+    /// The clock part of the watermark's stamp. It decreases only if the peer's clock moves backwards. The stamp's other part, the origin,
+    /// does not fit into this atomic, so the table's lock protects it. Comparisons only need the origin if the clocks are equal.
     let watermarkClock = Atomic<UInt64>(0)
     /// The quota in bytes, or 0 if the cache has none.
     let quota = Atomic<Int>(0)
@@ -171,7 +171,7 @@ struct CacheTable: ~Copyable {
 
     // MARK: Watermarks
 
-    /// Raises a cache's watermark. Returns `false` if it was already as high, or if the cache is unknown.
+    /// Raises a cache's watermark. Returns `false` if the watermark was already at least `stamp`, or if the cache is unknown.
     func raiseWatermark(_ cache: UInt16, to stamp: Stamp) -> Bool {
         self.registry.withLock { registry in
             guard Int(cache) < registry.names.count, let cacheState = state(cache) else { return false }

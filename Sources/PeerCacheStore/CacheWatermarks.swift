@@ -2,9 +2,9 @@ package import PeerCacheCore
 
 /// Records the highest stamp that a shard has dropped from each primary-backup cache (`Protocol.md, "Isolation of caches"`).
 ///
-/// All caches share a bucket's eviction watermark, because 131,072 watermarks per cache would take too much memory. But then an expiry in
-/// one cache could make the store reject entries of other caches. To prevent that, the store rejects an entry only if the entry is older
-/// than both the shared watermark and its cache's stamp in this table.
+/// All caches share a bucket's eviction watermark, because 131,072 watermarks per cache would take too much memory. With only the shared
+/// watermark, an expiry in one cache could make the store reject entries of other caches. So the store checks this table too. It rejects an
+/// entry only if the entry is older than both the shared watermark and the stamp that is recorded here for its cache.
 struct CacheWatermarks: Sendable {
     /// The highest dropped stamp of each cache, by cache index. `nil` means that the cache uses only the bucket's shared watermark.
     private var stamps: [Stamp?] = []
@@ -41,7 +41,7 @@ extension ByteStore {
         for number in 0..<shardCount { lockedShards[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
     }
 
-    /// Returns an upper bound for the stamps that each cache has dropped from these slots. Only caches with their own watermark are listed.
+    /// Returns a stamp for each cache that has its own watermark. No entry that the cache dropped from `slots` had a higher stamp.
     package func cacheWatermarks(of slots: some Sequence<Slot>) -> [(cache: CacheIndex, stamp: Stamp)] {
         var result = CacheWatermarks(), previous: Int?
         for number in slots.lazy.map({ $0.index >> self.shardShift }) where number != previous {

@@ -49,8 +49,8 @@ struct EntryRef {
         @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.contentBytesMax }
     }
     static let contentBytesMax: UInt32 = 1 << 27 - 1
-    /// The number of tags, including padding. The count is encoded in the upper bits of the length field. To a lock-free reader, a tagged
-    /// value therefore looks too long to copy, so the reader falls back to taking the lock.
+    /// The number of tags, including padding. The count is encoded in the upper bits of the length field. These bits make a tagged value
+    /// look too long for a lock-free read, so the reader falls back to taking the lock.
     var tagCount: UInt8 {
         @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: RelaxedAtomics.load32(address + 8) &>> 27 & 15)) }
     }
@@ -155,13 +155,13 @@ package struct EntryMemory: @unchecked Sendable {  // This is only an address. I
 
 /// Computes when an entry expires.
 package enum Lifetime {
-    /// The longest lifetime, about 4.3 years. Two ticks can only be compared if they are at most `Tick.horizon` apart. This limit is 18
-    /// hours shorter than that, so that an expiry does not wrap around if the clock steps back.
+    /// The longest lifetime, about 4.3 years. Two ticks can only be compared if they are at most `Tick.horizon` apart. The longest lifetime
+    /// is 18 hours less than the horizon, so that an expiry time still compares correctly after the clock steps back.
     static let ticksMax = Int64(Tick.horizon) - (1 << 20)
 
-    /// Returns `stampTime + ttl + staleWindow`, rounded down to a 64 ms tick so that all replicas agree. The result is at most ``ticksMax``
-    /// after `now`, and no input can overflow.
-    /// - Returns: `nil` if the entry has already expired. That is always so if `ttl` is zero or less and there is no stale window.
+    /// Returns `stampTime + ttl + staleWindow`, rounded down to a 64 ms tick so that all replicas agree. The result is capped at `now` plus
+    /// ``ticksMax``. No input causes an overflow.
+    /// - Returns: `nil` if the entry has already expired. Without a stale window, a `ttl` of zero or less always returns `nil`.
     package static func expiry(of stamp: Stamp, ttl: Duration, staleWindow: UInt32 = 0, now: Tick) -> Tick? {
         guard ttl > .zero || staleWindow > 0 else { return nil }
         let (seconds, attoseconds) = ttl.components

@@ -1,12 +1,12 @@
 internal import PeerCacheCore
 
-/// Decides which value of a shard is evicted next, and tracks how old the oldest value is and why values were removed.
+/// Decides which value of a shard is evicted next. It also tracks the age of the oldest value and the causes of removals.
 ///
 /// Values are kept in *sets* of eviction lists. By default, all caches share one set. A cache with a quota has its own set. If any cache is
-/// marked as reloadable, the non-reloadable caches move to a separate shared set, so that their values can be evicted last.
-/// See `Protocol.md, "Isolation of caches"`.
+/// marked as reloadable, the non-reloadable caches move to a separate shared set, so that their values can be evicted last. See
+/// `Protocol.md, "Isolation of caches"`.
 struct EvictionOrder: ~Copyable {
-    /// The size of the table that records the start time of each of the 256 eras of the ``EraClock``.
+    /// The size of ``eraStartTimes``, which holds one start time for each of the ``EraClock``'s 256 eras.
     static let tableBytes = 256 * MemoryLayout<UInt32>.stride
     /// The maximum number of caches that can have a quota at the same time.
     static let quotasMax = 64
@@ -93,8 +93,8 @@ struct EvictionOrder: ~Copyable {
             : victimOfSets(incoming: incoming, sparing: spared, entries)
     }
 
-    /// Chooses a victim from the set that has the least recently used value. That set may belong to a cache that is below its quota,
-    /// because a quota reserves no memory.
+    /// Chooses a victim from the set that has the least recently used value. A quota does not reserve memory for its cache, so the victim
+    /// may come from a cache that is below its quota.
     private mutating func victimOfSets(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         let first = oldestSet(entries)
         for step in 0..<setCount {
@@ -104,7 +104,7 @@ struct EvictionOrder: ~Copyable {
         return 0
     }
 
-    /// Returns a cache's next value to evict, or 0 if the cache has no quota or no value other than `spared`.
+    /// Returns a cache's next value to evict. Returns 0 if the cache has no quota, or if it holds no value other than `spared`.
     mutating func victim(of cache: UInt16, incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         guard let owner = setCaches.firstIndex(of: cache) else { return 0 }
         return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
@@ -131,7 +131,8 @@ struct EvictionOrder: ~Copyable {
     }
 
     /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
-    /// this time. In a shard of `n` entries, the ``EraClock`` wraps around after `16 * n` inserts, and older values then appear too young.
+    /// this time. The time is wrong after the ``EraClock`` wraps around: a value that was last used more than `16 * n` inserts ago appears
+    /// too young, where `n` is the shard's entry count.
     @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
         let oldest = setCaches.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
@@ -147,12 +148,11 @@ struct EvictionOrder: ~Copyable {
         setCaches.isEmpty ? 0 : setCaches.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
     }
 
-    /// Returns the position of the shared set that a cache uses while it has no quota.
     private func sharedPosition(of cache: UInt16) -> Int {
         isReloadable(cache) ? 0 : (setCaches.firstIndex(of: Self.nonReloadable) ?? -1) + 1
     }
 
-    /// Gives a cache its own list set, and moves its values there in their current order.
+    /// Gives a cache its own set of lists, and moves the cache's values to that set without changing their order.
     mutating func addSet(for cache: UInt16, _ entries: EntryMemory) {
         appendSet(for: cache)
         move(from: sharedPosition(of: cache), to: setCount - 1, entries) { $0 == cache }
@@ -231,7 +231,7 @@ struct EvictionOrder: ~Copyable {
         return false
     }
 
-    /// Calls ``resize(_:)``, unless the previous resize failed for lack of memory. In that case the next sweep makes room and retries.
+    /// Calls ``resize(_:)``, unless the previous resize failed for lack of memory. In that case, the next sweep makes room and retries.
     mutating func resizeUnlessRefused(_ memory: BudgetedMemory) {
         if !didResizeFail { resize(memory) }
     }
@@ -256,7 +256,7 @@ struct EvictionOrder: ~Copyable {
     /// The number of arena pages that the frequency sketches and the table of removal causes use.
     var pages: Int { (0..<setCount).reduce(removalCauses.pieces) { $0 + sets[$1].pieces } }
 
-    /// The bytes charged for the additional sets of lists, and for the heap memory of the sketches and the table of removal causes.
+    /// The bytes charged for heap memory. This covers the additional sets of lists, the sketches and the table of removal causes.
     var heapCharge: Int {
         let bytes = (0..<setCount).reduce(removalCauses.bytes) { $0 + sets[$1].bytes }
         return BudgetedMemory.heapCharge(bytes - pages * LineTable.pieceBytes) + setCaches.count * Self.setCharge
@@ -314,6 +314,6 @@ struct BudgetedMemory: PolicyMemory {
         budget.pointee.release(Self.heapCharge(bytes))
     }
 
-    /// Adds the allocator's overhead to a size. The formula is linear, so that the invariant check can recompute it from a total.
+    /// Adds the allocator's overhead to a size. The formula is linear, so the invariant check can apply it to the sum of all allocations.
     static func heapCharge(_ bytes: Int) -> Int { bytes + bytes / LineTable.lineBytes }
 }

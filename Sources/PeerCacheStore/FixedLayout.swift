@@ -17,8 +17,8 @@ struct FixedLayout {
     init(limit: Int, shards: Int) {
         self.shards = shards
         watermarksPerSlot = min(BucketIndex.perSlot, ByteStore.powerOfTwo(atMost: limit >> 20))
-        // Use few roots, so that the roots stay in the CPU cache, and so that the index blocks are well filled even in a small store.
-        // Larger stores extend the index with directories.
+        // A small number of roots fits into the CPU cache, and keeps the index blocks well filled even in a small store. A larger store
+        // extends its index with directories instead of more roots.
         roots = max(shards, min(1024, max(128, ByteStore.powerOfTwo(atMost: limit >> 13))))
         slotBytes = SlotTable.tableBytes(slots: Slot.count / shards, watermarksPerSlot: watermarksPerSlot)
         seqLockOffset = (roots * 4 + 127) & ~127

@@ -1,4 +1,4 @@
-/// One cache line of the index, with twelve positions for entries. All its words are accessed atomically, because readers take no lock.
+/// One CPU cache line of the index, with room for twelve entries. All accesses are atomic, because readers take no lock.
 struct IndexLine {
     static let bytes = 64
     static let capacity = 12
@@ -29,7 +29,7 @@ struct IndexLine {
 
     func setHandle(_ position: Int, _ handle: UInt32) { RelaxedAtomics.store32(address + 16 + position &* 4, handle) }
 
-    /// Returns a mask in which the top bit of each byte is set if, and only if, that byte of `word` is zero.
+    /// Finds the zero bytes of `word`. In the result, the top bit of a byte is set if, and only if, that byte is zero in `word`.
     @inline(__always)
     private static func zeros(_ word: UInt64) -> UInt64 {
         let low = ~(ones &<< 7)
@@ -40,7 +40,7 @@ struct IndexLine {
     @inline(__always)
     private static func packTopBits(_ tops: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: ((tops &>> 7) &* 0x0102_0408_1020_4080) &>> 56) }
 
-    /// Returns a bit mask of the occupied positions that have this tag, and the line's overflow count.
+    /// Returns a bit mask of the positions whose entries have this tag. Also returns the line's overflow count.
     @inline(__always)
     func matches(_ tag: UInt8) -> (positions: UInt32, overflow: UInt32) {
         let pattern = UInt64(tag) &* Self.ones
@@ -67,10 +67,10 @@ struct IndexLine {
     }
 }
 
-/// A tagged pointer in the index. It is either zero, or refers to a block of lines or to a directory of more such words.
+/// A tagged pointer in the index. It points to a block of lines or to a directory, or it is zero. A directory is an array of `IndexWord`s.
 ///
-/// Bit 31 marks a directory, bits 3...30 are `arenaOffset / 128`, and bits 0...2 encode the size. A block has 2, 4 … 16 lines, and a
-/// directory has 2^5 to 2^10 words.
+/// Bit 31 marks a directory, bits 3...30 are `arenaOffset / 128`, and bits 0...2 encode the size. A block has an even number of lines, from
+/// 2 to 16. A directory has 2^5 to 2^10 words.
 struct IndexWord: Equatable {
     var bits: UInt32
 

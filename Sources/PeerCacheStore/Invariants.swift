@@ -135,7 +135,7 @@ extension Shard {
 }
 
 extension Slab {
-    /// Checks the slab's counters and page lists. `items` is the number of items per size class that the entries and the index refer to.
+    /// Checks the slab's counters and page lists. For each size class, `items` counts the items that the entries and the index use.
     func check(items: [Int]) -> String? {
         var (pages, bytes) = (0, 0)
         for number in 0..<SizeClass.count {

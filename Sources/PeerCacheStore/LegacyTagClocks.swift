@@ -10,14 +10,15 @@ package struct LegacyTagRemoval: Hashable, Sendable {
 
     /// The encoded size of the position and the clock, which are both little-endian.
     package static let wireBytes = 10
-    /// The number of distinct positions, and so the maximum number of removals in a message.
+    /// The maximum number of removals in a message. A message needs at most one removal for each position in the filter.
     package static let countMax = LegacyTagClocks.count
 
     package init(position: UInt16, clock: UInt64) { (self.position, self.clock) = (position, clock) }
 }
 
-/// Records the tag removals of older peers (commit a5176cb) in a Bloom filter that all caches share. The filter holds clocks instead of
-/// bits, and removing a tag raises four of them. A value counts as removed if all four clocks of one of its tags have reached its stamp.
+/// Records tag removals from peers that run an older version (commit a5176cb). All caches share this Bloom filter, which holds clock
+/// readings instead of bits. Removing a tag raises four of these clocks. A value with that tag counts as removed if all four clocks are at
+/// or after the value's stamp.
 ///
 /// The filter has false positives, so it records only removals from older peers. It cannot affect values written after those peers left.
 struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer and all clocks are atomic.
@@ -35,7 +36,6 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
         table.load(ordering: .acquiring)?.assumingMemoryBound(to: Atomic<UInt64>.self)
     }
 
-    /// Whether any tag was ever removed.
     var isUsed: Bool { table.load(ordering: .relaxed) != nil }
 
     /// Allocates the table if necessary. Writers do not race, because they hold ``TagRemovalLog/maintenance``.
@@ -97,7 +97,7 @@ extension ByteStore {
     /// The tag removals that older peers have reported to this store, for responses to takeover and seal requests.
     package var legacyTagRemovals: [LegacyTagRemoval] { tagLog.legacy.removals }
 
-    /// Applies the tag removals of older peers that arrived in a response to a takeover or seal request.
+    /// Merges `removals` into this store's filter. They come from another peer's response to a takeover or seal request.
     package func applyLegacyTagRemovals(_ removals: [LegacyTagRemoval]) {
         let valid = removals.filter { Int($0.position) < LegacyTagClocks.count }
         if !valid.isEmpty { changeLegacyClocks { clocks in for removal in valid { clocks.raise(removal) } } }

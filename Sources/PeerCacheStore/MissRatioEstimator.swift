@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// An estimate of how the store's hit count since its creation would differ with half or double the memory.
+/// Estimates how the store's total number of hits would differ with half or double the memory. It covers the store's whole lifetime.
 package struct MissRatioEstimate: Hashable, Sendable {
     /// The number of hits that would have been misses with half the memory.
     package var lostByHalf = 0.0
@@ -12,19 +12,20 @@ package struct MissRatioEstimate: Hashable, Sendable {
 }
 
 /// Estimates the store's hit ratio at other memory sizes, for metrics. It uses a fixed-size sample of the keys (Waldspurger et al.,
-/// "Efficient MRC Construction with SHARDS", FAST 2015) and small models that use the store's eviction policy (Waldspurger et al., "Cache
-/// Modeling and Optimization using Miniature Simulations", USENIX ATC 2017).
+/// "Efficient MRC Construction with SHARDS", FAST 2015). It feeds the sample to small simulated caches, called *models* (Waldspurger et
+/// al., "Cache Modeling and Optimization using Miniature Simulations", USENIX ATC 2017).
 ///
-/// A key is sampled if its hash is below a threshold. The threshold is lowered whenever the sample is full. Three models simulate half, the
-/// current and double the memory, each scaled down by the sampling rate. Unlike in the papers, only the differences between the models are
-/// used. Very hot keys hit in all three models, so it does not matter whether they are sampled.
+/// A key is sampled if its hash is below a threshold. The threshold is lowered whenever the sample is full. There are three models, which
+/// all use the store's eviction policy. Their sizes are 0.5, 1 and 2 times the store's memory, multiplied by the sampling rate. Unlike the
+/// papers, this estimator uses only the differences between the models. Very hot keys hit in all three models, so it does not matter
+/// whether they are sampled.
 struct MissRatioEstimator: ~Copyable {
     /// Initially, one key in 16 is sampled. A higher rate would slow reads down. A lower rate would be inaccurate in a store with only a
     /// few thousand entries.
     private static let initialSamplingInterval: UInt32 = 16
     /// According to the SHARDS paper, a sample of this many keys keeps the error within 1 %. The sample also fits into the CPU cache.
     private static let keysMax = 8191
-    /// The memory of the models' sketches, as a base size plus an amount per key.
+    /// The models' sketches take `sketchBytes`, plus `sketchBytesPerKey` for each sampled key.
     private static let sketchBytes = 2048, sketchBytesPerKey = 24
     private static let keyBytes = SampledKeys.keyBytes + sketchBytesPerKey
 
@@ -76,7 +77,7 @@ struct MissRatioEstimator: ~Copyable {
     func estimate(_ room: ModelCapacities) -> MissRatioEstimate {
         models.withLock { models in
             models.capacities = room
-            // Writes can lower the sampling rate, but never raise it. So restart at the initial rate if too few sampled keys are left.
+            // A write can lower the sampling rate, but cannot raise it. If too few sampled keys are left, start over at the initial rate.
             if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.initialSamplingInterval {
                 models.retain(below: 0)
                 threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
@@ -86,16 +87,16 @@ struct MissRatioEstimator: ~Copyable {
     }
 }
 
-/// The bytes available for entries with half, the current and double the memory limit.
+/// The bytes that would be available for entries if the memory limit were halved, unchanged or doubled.
 struct ModelCapacities: Sendable {
     var half: Int, same: Int, double: Int
 
     subscript(_ model: Int) -> Int { model == 0 ? half : model == 1 ? same : double }
 }
 
-/// The three simulated caches of a `MissRatioEstimator` and their keys. Model 0 has half the memory, 1 the current amount, and 2 double.
+/// The sampled keys and the three models of a `MissRatioEstimator`. Models 0, 1 and 2 simulate 0.5, 1 and 2 times the store's memory.
 ///
-/// This type must not be private. Without whole-module optimisation, Swift 6.3.1 then emits a second destructor for it that never returns.
+/// Do not make this type private. Without whole-module optimisation, Swift 6.3.1 would emit a second destructor that never returns.
 struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only accessed under the lock of `MissRatioEstimator`.
     private let policies: UnsafeMutablePointer<EvictionPolicy>
     private let keys: UnsafeMutablePointer<SampledKey>
@@ -149,7 +150,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     // MARK: Events
 
-    /// - Parameter samplingThreshold: Keys with a lower hash are sampled, so the sampling rate is `samplingThreshold / UInt32.max`.
+    /// - Parameter samplingThreshold: Keys whose hash is below this value are sampled. The rate is `samplingThreshold / UInt32.max`.
     mutating func read(_ hash: UInt32, _ samplingThreshold: UInt32, now: Tick) {
         let handle = find(hash)
         guard handle != 0 else { return }
@@ -199,7 +200,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         }
     }
 
-    /// Inserts a key into a model, even if the entry exceeds the model's scaled-down capacity, because it would fit in the real store.
+    /// Inserts a key into a model. An entry that is larger than the whole model is inserted too, because it would fit in the real store.
     private mutating func insert(_ handle: UInt32, into model: Int, _ samplingThreshold: UInt32, explicit: Bool) {
         let entries = entries(model), cost = entries.cost(handle)
         let costMax = Int(Double(capacities[model]) * Double(samplingThreshold) / Double(UInt32.max))

@@ -64,14 +64,14 @@ package final class PageSource: Sendable {
     /// Returns whether a decommitted range may be reused. No system call is needed, because the pages are faulted in on first access.
     func recommit() -> Bool { !shouldFail() }
 
-    /// Disables huge pages for a 2 MiB extent. Otherwise the system could bring back the pages that ``decommit(_:_:)`` has released.
+    /// Disables huge pages for a 2 MiB extent. Otherwise, the system could allocate memory again for pages that were decommitted.
     func forbidHugePages(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
         #if os(Linux)
         madvise(start, bytes, MADV_NOHUGEPAGE)
         #endif
     }
 
-    /// Returns a range's memory to the system, but keeps the range readable. `start` must be page-aligned, and `bytes` is rounded up.
+    /// Returns a range's memory to the system. The range stays readable. `start` must be page-aligned. `bytes` is rounded up to full pages.
     func decommit(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
         guard isPageStart(start) else { return }
         let bytes = (bytes + pageBytes - 1) & ~(pageBytes - 1)

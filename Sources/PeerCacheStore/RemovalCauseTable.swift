@@ -12,10 +12,10 @@ package enum RemovalCause: UInt8, Hashable, Sendable {
     case tagged
 }
 
-/// Remembers why recently removed entries were removed, so that a miss can report its cause. It takes one byte per stored entry.
+/// Records the causes of recent removals, so that a miss can report its cause. The table takes one byte for each entry in the store.
 ///
-/// Each cache line is a ring buffer of 27 records, each with 13 bits of the key's hash and 3 bits for the cause. Because of hash
-/// collisions, about one in 300 keys that were never stored is wrongly reported as removed.
+/// Each cache line is a ring buffer of 27 records, each with 13 bits of the key's hash and 3 bits for the cause. A key that was never
+/// stored can collide with a record. About one in 300 such keys is wrongly reported as removed.
 struct RemovalCauseTable: ~Copyable {
     static let cellsPerLine = 27
 
@@ -24,7 +24,7 @@ struct RemovalCauseTable: ~Copyable {
     private static let lapStartOffset = 56, newestOffset = 60
 
     private var table = LineTable()
-    /// The peak entry count since ``resetSizeEstimate()``. The table is sized by the peak, so that it can record a mass removal.
+    /// The peak entry count since ``resetSizeEstimate()``. The table is sized for the peak, so that it stays large after a mass removal.
     private var entriesMax = 0
 
     var bytes: Int { table.bytes }
@@ -64,8 +64,8 @@ struct RemovalCauseTable: ~Copyable {
 
     mutating func resetSizeEstimate() { entriesMax = 0 }
 
-    /// The target number of lines, which gives one byte per entry and at least 512 bytes. `LineTable` rounds sizes up, so this rounds down
-    /// to compensate. Up to 256 lines, `LineTable` rounds to a multiple of 8. Above that, it adds up to 64 lines.
+    /// The target number of lines: one byte per entry, but at least 512 bytes. The number is rounded down here, because `LineTable` rounds
+    /// it up. `LineTable` rounds counts of up to 256 lines to a multiple of 8, and adds up to 64 lines to larger counts.
     private var lines: Int {
         let lines = entriesMax / LineTable.lineBytes
         return entriesMax == 0 ? 0 : lines <= 256 ? max(8, lines / 8 * 8) : max(256, lines - 64)
@@ -81,7 +81,7 @@ struct RemovalCauseTable: ~Copyable {
 
     // MARK: Cells
 
-    /// Returns the 13 hash bits that a record stores. They are independent of the hash's lowest bits, because those bits select the line.
+    /// Returns the 13 hash bits that a record stores. The hash is mixed first, because its lowest bits already select the line.
     @inline(__always)
     private static func tag(_ hash: UInt32) -> UInt32 { ((hash ^ hash >> 15) &* 0x9E37_79B1) >> 19 }
 

@@ -16,7 +16,7 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     @inline(__always)
     var hitFilter: HitFilter { HitFilter(word: (address + 8).assumingMemoryBound(to: Atomic<UInt32>.self)) }
 
-    /// Runs a change to data that lock-free readers can reach. The caller must hold the shard's lock, and `body` should be short.
+    /// Calls `body`, which may change data that lock-free readers can see. The caller must hold the shard's lock. Keep `body` short.
     @inline(__always)
     func write(_ body: () -> Void) {
         let number = sequence.pointee.load(ordering: .relaxed)

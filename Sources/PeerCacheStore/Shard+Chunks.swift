@@ -23,7 +23,7 @@ extension Shard {
         return UnsafeRawBufferPointer(start: chunk + ChunkLayout.header + Int(chunk.load(as: UInt16.self)), count: Int(entry.contentBytes))
     }
 
-    /// Copies a range of the tags and value, which must be within bounds. This takes O(preceding pieces + length of the range).
+    /// Copies `range` of an entry's content (its tags and value). The range must be within bounds. This walks all pieces up to its end.
     func copyContent(_ entry: EntryRef, _ range: Range<Int>, to target: UnsafeMutableRawPointer) {
         if let content = contiguousContent(entry), let start = content.baseAddress {
             return target.copyInPieces(from: start + range.lowerBound, byteCount: range.count)
@@ -82,7 +82,7 @@ extension Shard {
 
     // MARK: Contents
 
-    /// Writes the key and value into the pending chunks. They are not published yet, but a reader with a stale handle may read them.
+    /// Writes the key and value into the pending chunks. The index does not point to them yet, but a stale reader may still read them.
     @inline(__always)
     func fill(_ pending: PendingWrite, _ request: WriteRequest) {
         let layout = request.layout

@@ -92,7 +92,7 @@ extension Shard {
         return slice
     }
 
-    /// Publishes the age of the oldest value to the other shards. Hits do not update it, so the published age may be too high.
+    /// Publishes the age of the oldest value to the other shards. A hit does not call this method, so the published age may be too high.
     @inline(__always)
     mutating func publishAge() { shared.ages.pointee.publish(number, nextVictim()) }
 

@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
 extension Shard {
-    /// Visits a bucket's entries in hash order, and returns its eviction watermark. Expired and cleared entries are dropped first.
-    /// - Parameter body: Receives the tags followed by the value (``EntryInfo/split(_:)``), or `nil` if they exceed `valueBytesMax()`.
+    /// Visits a bucket's entries in hash order, and returns the bucket's eviction watermark. Expired and cleared entries are dropped first.
+    /// - Parameter body: Receives each entry's tags and value (``EntryInfo/split(_:)``), or `nil` if their size exceeds `valueBytesMax()`.
     /// - Complexity: O(entries in the bucket and its neighbours in the index).
     mutating func bucket(
         _ bucket: BucketIndex, now: Tick, valueBytesMax: () -> Int,

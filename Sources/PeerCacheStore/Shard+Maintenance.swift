@@ -32,7 +32,7 @@ extension Shard {
     mutating func startClearing() { clearingHash = index.hashes.lowerBound }
 
     /// Drops cleared entries, one index block at a time, resuming where the last call stopped. The pass may skip entries that are inserted
-    /// while it runs. That is safe, because a write is rejected if it is older than a clear that happened before the pass began.
+    /// while it runs. Those entries are newer than the clear that started the pass, because the store rejects older writes.
     mutating func dropCleared(scanMax: Int, bytesMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         while clearingHash < index.hashes.upperBound, slice.examined < scanMax, slice.bytes < bytesMax {

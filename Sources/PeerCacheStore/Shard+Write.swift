@@ -6,12 +6,12 @@ extension Shard {
     /// The maximum number of expired entries that a writer drops before it writes.
     private static let expiriesPerWrite = 16
 
-    /// Implements `set`, `remove` and `apply`. It finds the entry, checks the stamp, allocates memory, and stamps and stores the entry.
+    /// Implements `set`, `remove` and `apply`. It finds the entry, checks the stamp, allocates memory, and then stores the new entry.
     ///
-    /// The stamp is created after the allocation, because allocating may release the lock. Otherwise two writers of a key could get their
-    /// stamps in one order and store their values in the other.
+    /// A new stamp is created only after the allocation, because allocating may release the lock. If the stamp came first, two writers of a
+    /// key could store their values in the opposite order of their stamps.
     /// - Parameters:
-    ///   - stamp: The write's stamp, or `nil` to call `makeStamp` once with the key's latest known stamp.
+    ///   - stamp: The write's stamp. If it is `nil`, `makeStamp` is called once with the key's latest known stamp.
     ///   - pending: The memory allocated by earlier attempts. It is empty again when the result is `.done`.
     ///   - mayWait: `false` if other shards cannot free any more memory. A write that does not fit is then discarded.
     ///   - mayChooseDonor: Whether to prefer evicting from a shard that has much older values.

@@ -4,7 +4,7 @@ internal import Synchronization
 /// Stores the entries of a range of slots. Writers hold the shard's lock in ``ByteStore/lockedShards``. Lock-free readers validate their
 /// reads with ``seqLock`` (`ByteStore+Read.swift`).
 ///
-/// Shards cannot deadlock, because they never call each other, and the locks of the shared state (see `StoreShared`) are always taken last.
+/// Shards cannot deadlock. A shard never calls another shard, and the locks in `StoreShared` are always taken after the shard's lock.
 struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only under its lock, or atomically.
     let number: Int
     let shared: StoreShared
@@ -22,7 +22,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// For each versioned cache, the stamp of the latest removal that had no source version. The dictionary is never iterated.
     var lastInvalidation: [UInt16: Stamp] = [:]
     var counts = ShardCounts()
-    /// The last shard that was checked for older values to evict.
+    /// The shard that was checked most recently in the search for a donor (see ``ShardAges``).
     var donorCursor = 0
     /// The hash at which ``dropCleared(scanMax:bytesMax:)`` resumes.
     var clearingHash: UInt64 = 0
@@ -31,7 +31,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     // MARK: Looking up
 
-    /// Returns the handle of a key's entry, or 0. Tombstones and expired or cleared entries are included. At most 36 entries are compared.
+    /// Returns the handle of a key's entry, or 0. The entry may be a tombstone, expired or cleared. This compares at most 36 entries.
     @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> UInt32 {
         let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
@@ -52,7 +52,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         !entry.state.isTombstone && !entry.isAbsence && !entry.isExpired(at: now) && !isCleared(entry)
     }
 
-    /// Returns a key's entry and counts a use, if the entry is a live value. Returns `nil` for any other entry, such as a tombstone.
+    /// Returns a key's entry and records a hit, if the entry is a readable value. Returns `nil` for any other entry, such as a tombstone.
     @inline(__always)
     mutating func findAndRecordHit(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
         let handle = find(id, key)
@@ -63,7 +63,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         return entry
     }
 
-    /// Returns the key's entry, or `nil` if there is none, its cache was cleared, or one of its tags was removed.
+    /// Returns the key's entry, if any. An entry counts as missing if its cache was cleared or one of its tags was removed.
     func storedEntry(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> EntryRef? {
         let handle = find(id, key)
         return handle == 0 || isCleared(entries[handle]) ? nil : entries[handle]
@@ -92,12 +92,12 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// Why an entry is dropped. `due` means that the entry has expired and was already removed from the timer wheel.
     enum DropReason { case evicted, expired, due, collected, cleared, discarded, requested }
 
-    /// Removes an entry and raises the eviction watermark to its stamp. To remove an entry without changing the watermark, as
-    /// ``ByteStore/discard(_:_:stamp:)`` does, use ``remove(_:isInWheel:)``.
+    /// Removes an entry and raises the eviction watermark to the entry's stamp. Use ``remove(_:isInWheel:)`` instead if the watermark must
+    /// not change. ``ByteStore/discard(_:_:stamp:)`` is one such case.
     mutating func drop(_ handle: UInt32, _ reason: DropReason) {
         let entry = entries[handle]
-        // After a tag removal, ``latestKnownStamp(_:_:)`` reports the successor of the removed value's stamp. Raise the watermark to that
-        // successor, so that the key's latest known stamp does not go backwards when the entry is dropped.
+        // If one of the value's tags was removed, ``latestKnownStamp(_:_:)`` already reports the next stamp after the value's own. Raise
+        // the watermark to that stamp, so that dropping the entry does not lower the key's latest known stamp.
         let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
         raiseWatermark(hash: entry.hash, to: droppedStamp, of: entry.cache)
         if let removalCause = cause(of: entry, reason) { order.removalCauses.insert(entry.hash, removalCause, now: now) }
@@ -145,9 +145,8 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     // MARK: Slots
 
-    /// Removes a slot's entries and resets its watermarks. If the slot later returned to this peer, old watermarks would reject its
-    /// entries. This takes O(entries in the slot and its neighbours), and holds the lock throughout, so no caller sees a half-released
-    /// slot.
+    /// Removes a slot's entries and resets its watermarks, which would otherwise reject entries if the slot returned to this peer. The lock
+    /// is held throughout, so that no caller sees a half-released slot. This takes O(entries in the slot and its neighbours).
     mutating func releaseSlot(_ slot: Int) {
         discardEntries(slot) { _ in true }
         slots.release(slot)
@@ -165,7 +164,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         publishAge()
     }
 
-    /// Returns whether a slot has neither entries nor watermarks, in O(entries in its first index blocks).
+    /// Returns whether a slot has no entries and no watermarks. The search stops at the first index block that has an entry of the slot.
     func isEmpty(_ slot: Int) -> Bool {
         guard slots.hasNoWatermark(slot) else { return false }
         var cursor: UInt32? = UInt32(slot) << 18, isEmpty = true

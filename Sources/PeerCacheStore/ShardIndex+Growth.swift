@@ -1,7 +1,7 @@
 internal import Synchronization
 
-/// Resizing of the index. A block grows by two lines at a time, splits at its maximum size, and shrinks when it is sparse. Every change
-/// that lock-free readers can see is made under the sequence lock.
+/// Resizes the index. A block grows by two lines at a time. It splits when it can grow no further, and it shrinks when it is sparse. Every
+/// change that lock-free readers can see is made under the sequence lock.
 extension ShardIndex {
     enum Room: Sendable { case ready, noMemory, crowded }
 
@@ -9,7 +9,7 @@ extension ShardIndex {
     /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the probed lines.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         if hasRoom(hash) { return .ready }
-        // A block that grows moves to a larger size class. Compact the index, or a few blocks left in each class would each pin a page.
+        // Growing blocks move to larger size classes and leave sparse pages behind. Compact the index, so that those pages are freed.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
             moveOutOfClosedPages(&slab, seqLock)
             slab.finishClosing()
@@ -25,7 +25,7 @@ extension ShardIndex {
 
     private func addBlock(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         guard let block = allocate(lines: 2, &slab) else { return .noMemory }
-        // Point as many neighbouring empty words as possible at the new block. The range must be a power of two in size, and aligned.
+        // Let the neighbouring empty words point to the new block too. They must form an aligned range whose size is a power of two.
         var (start, size) = (location.position, 1)
         while location.parent != nil, size < location.count {
             let buddy = start ^ size
@@ -40,7 +40,7 @@ extension ShardIndex {
     private func grow(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let old = location.word
         return withHandles(in: old) { all in
-            // If the probed lines are full but the block is half empty, the hashes collide, and more lines would not spread them.
+            // The probed lines are full. If the block is still more than half empty, the hashes collide, and more lines would not help.
             if all.count * 2 < old.lines * IndexLine.capacity { return .crowded }
             if old.lines < IndexWord.linesMax {
                 let (room, block) = build(all, linesMin: old.lines + 2, &slab)
@@ -91,8 +91,8 @@ extension ShardIndex {
     ) -> Room {
         let run = location.run
         if run.count == 1 { return deepen(location, &slab, seqLock) }
-        // The words that point to this block form an aligned range whose size is a power of two. So one more bit of an entry's hash decides
-        // which half the entry belongs to.
+        // Split the range of words that point to this block into two halves. The range is aligned and its size is a power of two, so one
+        // bit of an entry's hash selects the entry's half.
         let middle = run.lowerBound + run.count / 2
         var split = 0
         for position in 0..<handles.count where Int(entries[handles[position]].hash >> location.shift) & (location.count - 1) < middle {

@@ -1,11 +1,12 @@
 internal import Synchronization
 
 /// The hash index of a shard. Each range of hashes has a root, which points to a *block* of 2 to 16 cache lines. A line holds twelve
-/// entries. A block that is too small is replaced by a *directory* of blocks, indexed by the next bits of the hash. Directories can be
-/// nested (Fagin et al., "Extendible Hashing", 1979). A slot's entries stay together for iteration, and growing moves at most 192 entries.
+/// entries. A block that can grow no further is replaced by a *directory* of blocks, which is indexed by the next bits of the hash.
+/// Directories can be nested (Fagin et al., "Extendible Hashing", 1979). This design keeps a slot's entries together for iteration. It also
+/// means that growing the index moves at most 192 entries at a time.
 ///
 /// An entry is stored in the line that its hash selects or in one of the next two. ``IndexLine/overflow`` tells a lookup whether to check
-/// the next line. Deliberately colliding keys therefore fill at most three lines, or 36 entries, and then evict each other.
+/// the next line. Keys that are crafted to collide can therefore fill only three lines, or 36 entries. After that, they evict each other.
 struct ShardIndex {
     /// The maximum number of lines that a lookup examines.
     static let probeMax = 3
@@ -72,7 +73,7 @@ struct ShardIndex {
             words: address(directory.offset), parent: location.address, count: 1 << directory.depth, position: position, shift: shift)
     }
 
-    /// Returns the first hash after the block that contains `hash`. If `hash` has no block, returns the first hash after its empty range.
+    /// Returns the end (exclusive) of the range of hashes that share a block with `hash`. This also works for a range without a block.
     func end(of location: Location, _ hash: UInt32) -> UInt64 {
         let distance = UInt64(location.run.upperBound - location.position) << UInt64(location.shift)
         return ((UInt64(hash) >> UInt64(location.shift)) << UInt64(location.shift)) + distance
@@ -94,7 +95,7 @@ struct ShardIndex {
 
     // MARK: Lookup, insertion and removal
 
-    /// Returns the first candidate for this hash that satisfies `matches`, or 0 if there is none.
+    /// Returns the handle of the first entry that may have this hash and satisfies `matches`, or 0 if there is none.
     @inline(__always)
     func find(_ hash: UInt32, _ matches: (UInt32) -> Bool) -> UInt32 {
         let block = block(hash)
@@ -215,8 +216,8 @@ struct ShardIndex {
         }
     }
 
-    /// Calls `body` with the slot's entries in the block that contains `hash`, in no particular order. Lower hashes are skipped.
-    /// - Returns: The slot's first hash after the block, or `nil` if this was the slot's last block.
+    /// Finds the block for `hash`, and calls `body` with the slot's entries in it, in any order. Entries with a lower hash are skipped.
+    /// - Returns: The hash at which to continue, or `nil` if this was the slot's last block.
     func withHandles(ofSlot slot: Int, from hash: UInt32, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void) -> UInt32? {
         let location = self.location(hash), next = end(of: location, hash)
         withHandles(in: location.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)

@@ -1,7 +1,7 @@
 /// The item sizes of the slab allocator. There are classes for chunks of keys and values, for entry headers, and for the index.
 ///
-/// Chunk sizes grow in steps of 8 bytes up to 128, and then in 8 steps per doubling up to 2,048. The largest sizes divide a page into 7, 6,
-/// 5 and 4 chunks. Rounding up wastes 7 to 9 % on average.
+/// Up to 128 bytes, chunk sizes are 8 bytes apart. From there to 2,048 bytes, there are 8 sizes for each power of two. The four largest
+/// sizes divide a page into 7, 6, 5 and 4 chunks. Rounding a chunk up to the next size wastes 7 to 9 % on average.
 enum SizeClass {
     static let count = 62
     static let chunkMax = 4096
@@ -45,7 +45,7 @@ enum SizeClass {
     }
 }
 
-/// Computes how a key and its content (tags and value) are laid out: in one chunk if they fit into 4,096 bytes, or else in a chain.
+/// Computes the layout of a key and its content (tags and value). They share one chunk if they fit into 4,096 bytes, or else form a chain.
 ///
 /// A single chunk is `keyLength UInt16 | key | content`. A chain starts with `keyLength UInt16 | 0 UInt16 | next UInt32 | key | part`, and
 /// continues with pieces of `next UInt32 | part`. All pieces but the last are full.

@@ -7,7 +7,7 @@ struct Slab: ~Copyable {
         /// The heads of the lists of partly used pages and of full pages. Zero means an empty list.
         var partial: UInt32 = 0
         var full: UInt32 = 0
-        /// The number of free items, excluding pages that are closed for compaction.
+        /// The number of free items. Items in pages that are closed for compaction do not count.
         var freeCount: UInt32 = 0
         var itemBytes: UInt16 = 0
         var perPage: UInt16 = 0
@@ -154,7 +154,7 @@ struct Slab: ~Copyable {
                 state.pointee.freeCount -= UInt32(free)
                 freeBytes -= free * Int(state.pointee.itemBytes)
                 left -= 1
-                // Set aside enough free items to receive this page's contents, so that the next page to close cannot use the same space.
+                // Reserve free items for this page's contents, so that the same space is not promised to the next page that is closed.
                 state.pointee.freeCount -= UInt32(record(page).pointee.used)
                 switch UInt8(number) {
                 case SizeClass.entry: kinds.entries = true

@@ -1,11 +1,10 @@
 internal import PeerCacheCore
 
-/// Tracks which of a shard's slots the store holds, and the *eviction watermark* of each bucket. A watermark is the highest stamp of any
-/// entry dropped from the bucket. The store rejects an incoming entry that is older, because a newer write of its key may have been
-/// dropped.
+/// Tracks which of a shard's slots the store holds, and each bucket's *eviction watermark*. The watermark is the highest stamp dropped from
+/// the bucket. The store rejects older incoming entries, because it may already have dropped a newer write of the same key.
 ///
 /// A slot has 8 buckets. In stores below 8 MiB, neighbouring buckets share a watermark, because the table would not fit otherwise. A 1 MiB
-/// store has one watermark per slot. A shared watermark can only be too high, so it may cause a miss but never a stale hit.
+/// store has one watermark per slot. Sharing can only make a watermark higher, so it may cause a miss but never a stale hit.
 struct SlotTable: ~Copyable {
     let slots: Range<Int>
     /// Each slot has `1 << watermarkBits` watermarks, which is 1, 2, 4 or 8.
@@ -83,7 +82,7 @@ struct SlotTable: ~Copyable {
         return position == end
     }
 
-    /// Raises a bucket's watermark. It has no effect if the watermark is already as high, or if the slot is not stored.
+    /// Raises a bucket's watermark. This does nothing if the watermark is already at least `stamp`, or if the slot is not stored.
     mutating func raiseWatermark(_ bucket: BucketIndex, to stamp: Stamp) {
         guard let position = watermarkPosition(bucket), stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
         clocks[position] = stamp.clock

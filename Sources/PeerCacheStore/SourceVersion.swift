@@ -1,8 +1,8 @@
 package import PeerCacheCore
 internal import Synchronization
 
-/// The version that the data source assigned to a value or removal. Versioned caches store it big-endian in the first eight bytes.
-/// The higher version wins regardless of stamps, so a lagging replica of the data source cannot overwrite a newer cached entry.
+/// The version that the data source assigned to a value or removal. Versioned caches store it big-endian in a value's first eight bytes.
+/// The higher version wins regardless of stamps, so a value read from a lagging database replica cannot overwrite a newer cached entry.
 package enum SourceVersion {
     package static let bytes = 8
 
@@ -58,9 +58,8 @@ extension Shard {
 
     /// Compares a write's source version with the stored entry's version. Returns `nil` if the stamps must decide.
     ///
-    /// The write with the lower version loses, even if it has the newer stamp. If the winner is later evicted, the store can compare only
-    /// stamps, and would accept the loser if it arrived again. To prevent that, this method raises the eviction watermark above both
-    /// stamps.
+    /// The lower version loses, even if it has the newer stamp. But once the winner is evicted, the store can only compare stamps. It would
+    /// then accept the loser if the loser arrived again. To prevent that, this method raises the eviction watermark above both stamps.
     /// - Parameter isNewStamp: Whether the stamp was just created, which means that no other peer has this write.
     mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isNewStamp: Bool) -> VersionComparison? {
         // A "not found" result has no version. If it replaced a versioned tombstone, older versions could be stored again.

@@ -3,8 +3,8 @@ internal import Synchronization
 
 /// Support for serving stale values, and for caching that a key has no value.
 ///
-/// A cache's *stale window* is how long its values are kept after their TTL. To save a field, an entry stores only the time at which that
-/// window ends. To read only fresh values, a caller adds the window to the `now` that it passes.
+/// A cache's *stale window* is how long its values are kept after their TTL. To save memory, an entry stores only one expiry time, which is
+/// the end of the stale window. A caller that wants only fresh values passes the current time plus the stale window as `now`.
 extension ByteStore {
     /// Sets how long the cache's values are kept after their TTL has ended, in ticks of 64 ms. Call this before the first write.
     package func setStaleWindow(_ cache: CacheIndex, ticks: UInt32) {
@@ -15,8 +15,8 @@ extension ByteStore {
         shared.caches.pointee.state(cache.value)?.pointee.staleWindow.load(ordering: .relaxed) ?? 0
     }
 
-    /// Records that the loader found no value. `stamp` is the time at which the load began, so a newer write replaces this entry but an
-    /// older load does not. The entry is evicted like a value, so that "not found" results cannot displace tombstones.
+    /// Records that the loader found no value. `stamp` is the time at which the load began. A later write replaces this entry, but a load
+    /// that began earlier does not. The entry is evicted like a value, so that "not found" results cannot displace tombstones.
     package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
         key.withUnsafeBytes { key in write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp).0 }
     }

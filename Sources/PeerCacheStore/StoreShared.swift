@@ -40,7 +40,7 @@ extension UnsafeMutablePointer where Pointee: ~Copyable {
 
 /// Holds the age of each shard's oldest value. A writer reads these ages without locking to choose a *donor*, another shard to evict from.
 ///
-/// Shards have no fixed share of the memory. Without donors, a shard that is first used after memory is full could never grow.
+/// Shards have no fixed share of the memory. Without donors, a shard could never grow if the other shards had already filled the memory.
 struct ShardAges: ~Copyable {
     /// The value that a shard would evict next.
     struct Victim {
@@ -48,9 +48,9 @@ struct ShardAges: ~Copyable {
         var isReloadable: Bool
     }
 
-    /// A shard can be a donor only if its oldest value has been unused for more than this many ticks, which is about four seconds.
+    /// A shard can only be a donor if its oldest value has been unused for more than this many ticks (about four seconds).
     private static let marginTicks: Int32 = 64
-    /// A donor's oldest value must also be more than this many times as old as the oldest value in the writer's own shard.
+    /// The age of a donor's oldest value must also exceed `ageFactor` times the age of the oldest value in the writer's own shard.
     private static let ageFactor: Int32 = 2
     private static let scanMax = 8
 
@@ -85,9 +85,9 @@ struct ShardAges: ~Copyable {
         return Int(UInt(bitPattern: sequence) % UInt(count))
     }
 
-    /// Chooses a donor among the next eight shards. A donor's oldest value must normally be much older than `own`, the calling shard's
-    /// oldest value. However, a shard whose next victim is reloadable always ranks above a shard whose next victim is not.
-    /// - Parameter hand: The last shard that was checked. Each shard has its own cursor, because all shards call this on every eviction.
+    /// Chooses a donor among the next eight shards. `own` is the calling shard's oldest value, and a donor's oldest value must normally be
+    /// much older. However, reloadable values are always chosen before non-reloadable ones, regardless of age.
+    /// - Parameter hand: The last shard that was checked. Each shard keeps its own `hand`, because all shards call this on every eviction.
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard count > 1 else { return nil }
         let ownAge = max(0, own.map { Tick($0.lastUse).distance(to: now) } ?? 0)

@@ -8,7 +8,7 @@ package struct CacheIndex: Hashable, Sendable {
     package init(_ value: UInt16) { self.value = value }
 }
 
-/// Locates a key in the store, by its cache and its 64-bit hash under that cache's secret. Lookups also compare the key's bytes.
+/// Locates a key by its cache and its 64-bit hash. The hash is keyed with the cache's secret. Lookups also compare the key's bytes.
 package struct KeyID: Hashable, Sendable {
     package var hash: UInt64
     package var cache: CacheIndex
@@ -48,16 +48,16 @@ package enum ReadResult: Hashable, Sendable {
     case miss
 }
 
-/// Whether a caller wrote a value (`explicit`) or it was loaded on a miss (`fill`). TinyLFU may reject a loaded value, but LRU never does.
+/// Whether a caller wrote a value (`explicit`) or a loader produced it (`fill`). TinyLFU may reject a loaded value, but LRU never does.
 package enum WriteKind: Hashable, Sendable { case explicit, fill }
 
 /// The outcome of a write or a removal in the store.
 package enum WriteResult: Hashable, Sendable {
-    /// The write was stored now, or had been stored before.
+    /// The write was stored, either by this call or by an earlier one.
     case stored
     /// The store has a newer write, and is unchanged.
     case superseded
-    /// The write was not stored, because it was older than a watermark or did not fit. The key has no entry, and older writes are rejected.
+    /// The write was older than a watermark or did not fit. The key now has no entry, and the store rejects older writes of the key.
     case discarded
     /// The store does not hold the slot or does not know the cache, and is unchanged.
     case notReplica
@@ -95,7 +95,8 @@ package struct CacheUsage: Hashable, Sendable {
     /// The number of values, without tombstones.
     package var entries = 0
     package var tombstones = 0
-    /// The bytes used by values and tombstones. Each takes `key.count + value.count`, rounded up, plus 56 for its header and the index.
+    /// The bytes used by values and tombstones. An entry takes `key.count + value.count` bytes, rounded up, plus 56 bytes of overhead for
+    /// its header and the index.
     package var bytes = 0
     /// The part of `bytes` that values use.
     package var valueBytes = 0
@@ -111,7 +112,7 @@ package struct CacheUsage: Hashable, Sendable {
 /// The statistics of a store, for metrics. They are collected one shard at a time, so they are only exact if there are no writes.
 package struct StoreStatistics: Hashable, Sendable {
     package var limit = 0
-    /// The bytes that count against the limit, which are the fixed tables and the committed pages.
+    /// The bytes that count against the limit. They are the sum of the fixed tables and the committed pages.
     package var usedBytes = 0
     /// The bytes used by values and tombstones, as in ``CacheUsage/bytes``.
     package var entryBytes = 0

@@ -9,12 +9,12 @@ package struct TagRemovalRecord: Hashable, Sendable {
     package init(tag: HashedTag, clock: UInt64) { (self.tag, self.clock) = (tag, clock) }
 }
 
-/// The recent tag removals of all caches of a store, with one exact record for each cache and tag.
+/// Records the recent tag removals of all caches in a store. Each removed tag of a cache has its own record, so lookups are exact.
 ///
 /// Removing a tag only adds a record here. The store, the near cache and shared loads check a value's tags against the log before they
 /// return the value. To bound its size, the log keeps two generations of records. When the current generation is full, a *rotation* turns
-/// it into the previous generation. A *sweep* then drops all stored values that the previous generation's records apply to. After the
-/// sweep, those records are no longer needed, and the next rotation discards them.
+/// it into the previous generation. A *sweep* then drops all stored values that match a record of the previous generation. After the sweep,
+/// those records are no longer needed, and the next rotation discards them.
 ///
 /// Only ``ByteStore`` changes the log (`ByteStore+Tags.swift`). Any thread may read it. Its lock is always the last one taken.
 package final class TagRemovalLog: Sendable {
@@ -33,7 +33,7 @@ package final class TagRemovalLog: Sendable {
         var latest: UInt64 = 0
         /// The highest clock of a record that has been discarded.
         var discarded: UInt64 = 0
-        /// The clock up to which all tagged values have been dropped from the store.
+        /// The store has dropped all tagged values that were written at or before this clock reading.
         var dropped: UInt64 = 0
     }
 
@@ -47,7 +47,7 @@ package final class TagRemovalLog: Sendable {
     private let published = Atomic<UInt64>(0)
     /// The tag removals that older peers (commit a5176cb) have reported.
     let legacy = LegacyTagClocks()
-    /// Serializes adding records and sweeping the store. This lock is taken before a shard's lock.
+    /// Held while adding a record or sweeping the store. This lock is taken before a shard's lock.
     let maintenance = Lock(Maintenance())
 
     struct Maintenance {
@@ -67,8 +67,8 @@ package final class TagRemovalLog: Sendable {
 
     /// Whether a loaded value may be stale, because one of its tags may have been removed after the load began at `clock`.
     ///
-    /// The answer is always `true` if the log has discarded a record that is newer than the load. That record may have matched one of the
-    /// tags. The sweep for that record cannot have dropped the value, because the value was not stored yet.
+    /// This returns `true` if the log has discarded any of the cache's records from after the load began. Such a record may have matched
+    /// one of the tags. Its sweep cannot have dropped the value, because the value was not stored yet.
     package func mayBeRemoved(_ tags: ValueTags, in cache: CacheIndex, loadedAt clock: UInt64) -> Bool {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock, assumeDiscardedMatch: true) }
     }
@@ -86,7 +86,7 @@ package final class TagRemovalLog: Sendable {
         }
     }
 
-    /// Whether the log's previous generation has a record that removes a value with these tags and this clock. Such a value must not be
+    /// Whether a record in the previous generation removes a value that has these tags and was written at `clock`. Such a value must not be
     /// stored, because the sweep for that generation may already have passed the value's key.
     func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64) -> Bool {
         version.rotations > 0
@@ -140,7 +140,7 @@ package final class TagRemovalLog: Sendable {
         state.withLock { $0.current = larger }
     }
 
-    /// Discards the previous generation, which must have been swept, and starts an empty generation of the same size.
+    /// Discards the previous generation, which must have been swept. A new, empty generation takes over the discarded one's size.
     func rotate() {
         var discarded: [CacheIndex: UInt64] = [:]
         let previous = state.withLock(\.previous), next = TagRemovalTable(slotCount: previous.slotCount)
@@ -155,7 +155,7 @@ package final class TagRemovalLog: Sendable {
         }
     }
 
-    /// Whether all tagged values of a cache have already been dropped up to this clock.
+    /// Whether the store has already dropped all of a cache's tagged values that were written at or before `clock`.
     func hasDroppedAll(in cache: CacheIndex, through clock: UInt64) -> Bool { state.withLock { $0.caches[cache]?.dropped ?? 0 } >= clock }
 
     func recordDroppedAll(in cache: CacheIndex, through clock: UInt64) {
@@ -164,7 +164,7 @@ package final class TagRemovalLog: Sendable {
 
     func legacyClocksChanged() { state.withLock { publish(&$0) } }
 
-    /// Discards all removals after the peer's clock has moved backwards, because they would apply to new writes. The memory stays reserved.
+    /// Discards all removals but keeps their memory. Call this if the peer's clock moves backwards, or they would remove new values.
     func discardAll() {
         maintenance.withLock { _ in
             legacy.discardAll()

@@ -1,11 +1,11 @@
 package import PeerCacheCore
 
 /// Finds the expired entries of a shard (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987). Its lists are linked through
-/// the entries' `timerNext` and `timerPrevious`. The first entry's `timerPrevious` is the list's number with the top bit set.
+/// the entries' `timerNext` and `timerPrevious`. In a list's first entry, `timerPrevious` holds the list's number with the top bit set.
 ///
 /// The wheel has six levels, which span 4.1 s, 4.4 min, 4.7 h, 12 days, 2.2 years and 4.4 years. The top level has 2 lists, and the others
-/// have 64 each. An entry is in the lowest level whose span exceeds its remaining time. A *pass* advances the time from ``current`` to a
-/// target. It visits each list at most once, moves entries that are not yet due to a lower level, and can pause after any entry.
+/// have 64 each. An entry goes into the lowest level that covers its remaining lifetime. A *pass* advances the time from ``current`` to a
+/// target. It visits each list at most once, and moves entries that are not yet due to a lower level. A pass can pause after any entry.
 package struct TimerWheel {
     /// The result of ``next(now:scansLeft:_:)``.
     package enum PollResult: Hashable, Sendable {
@@ -27,9 +27,9 @@ package struct TimerWheel {
     private let heads: UnsafeMutablePointer<UInt32>
     /// A bit mask of the non-empty lists of each level. The vector serves as a fixed-size array, because `InlineArray` needs macOS 26.
     private var occupied = SIMD8<UInt64>.zero
-    /// All entries that expire up to this tick have been returned.
+    /// The wheel has already returned all entries that expire at or before this tick.
     private var current: UInt32
-    /// The state of the current pass: the time that it advances to, the level that it has reached, and the unvisited lists of that level.
+    /// The current pass advances to the time `target`. It has reached `level`, where it has yet to visit the lists in `unvisited`.
     private var target: UInt32
     private var level = 0
     private var unvisited: UInt64 = 0
@@ -92,14 +92,14 @@ package struct TimerWheel {
 
     // MARK: Advancing time
 
-    /// Returns whether the wheel needs to advance to `now`. Before inserting the first entry, check this and advance the wheel, because the
-    /// time of an empty wheel is arbitrary and may even be in the future.
+    /// Returns whether the wheel needs to advance to `now`. The time of an empty wheel is arbitrary, and may even be in the future. So call
+    /// this before inserting the first entry, and advance the wheel if necessary.
     @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
         count == 0 ? now.value != current : isScanning || Int32(bitPattern: now.value &- current) > 0
     }
 
-    /// Removes and returns the next entry that is due at `now`. If `now` has moved backwards, the wheel keeps its own time.
+    /// Removes and returns the next entry that is due at `now`. If `now` moves backwards, the wheel does not follow unless it is empty.
     /// - Parameter scansLeft: The number of entries that may still be examined. It is decremented for each one.
     package mutating func next(now: Tick, scansLeft: inout Int, _ entries: EntryMemory) -> PollResult {
         guard count > 0 else {

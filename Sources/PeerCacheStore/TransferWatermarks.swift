@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
-/// The eviction watermarks that apply to a cache while this peer receives the cache's entries for a slot from another peer.
+/// The eviction watermarks that apply during a transfer, while this peer receives one cache's entries for a slot from another peer.
 ///
-/// Dropping an entry during a transfer raises the slot's own watermarks, which would then reject older entries that have yet to arrive. So
+/// Dropping an entry raises the slot's own watermarks. During a transfer, they would then reject older entries that have yet to arrive. So
 /// an incoming entry is checked only against the sending peer's watermarks and against earlier drops of the same key. The slot's own
 /// watermarks keep rising, and apply again after the transfer.
 struct TransferWatermarks: Sendable {
@@ -10,7 +10,7 @@ struct TransferWatermarks: Sendable {
         let cache: UInt16
         /// The watermark of each bucket. The array is empty while all of them are zero.
         var stamps: [Stamp] = []
-        /// The keys that were dropped during the transfer, by the upper half of their hash.
+        /// The keys that were dropped during the transfer. Each key is identified by the upper half of its hash.
         var dropped: [(hash: UInt32, stamp: Stamp)] = []
 
         func watermark(_ bucket: BucketIndex) -> Stamp { stamps.isEmpty ? .zero : stamps[bucket.index % BucketIndex.perSlot] }
@@ -49,7 +49,7 @@ struct TransferWatermarks: Sendable {
         return transfer.dropped.reduce(transfer.watermark(id.bucket)) { $1.hash == id.hash >> 32 ? max($0, $1.stamp) : $0 }
     }
 
-    /// Calls `body` with each cache's watermark for the whole bucket.
+    /// Calls `body` for each cache that is being transferred. It passes the highest watermark of any of the cache's keys in the bucket.
     func visit(_ bucket: BucketIndex, _ body: (_ cache: UInt16, _ stamp: Stamp) -> Void) {
         for transfer in slots[bucket.slot] ?? [] {
             let stamp = transfer.dropped.reduce(transfer.watermark(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }

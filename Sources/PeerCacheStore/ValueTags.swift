@@ -1,4 +1,4 @@
-/// A tag as peers store and send it: 64 bits of its name's hash under the cache's secret.
+/// The 64-bit hash of a tag's name, keyed with the cache's secret. Peers store and send this hash instead of the name.
 package struct HashedTag: Hashable, Comparable, Sendable {
     package let rawValue: UInt64
 
@@ -7,7 +7,7 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     /// Creates a *legacy* tag, which came from an older peer (commit a5176cb). Such peers know only the lower half of the hash.
     package init(legacyHash: UInt32) { rawValue = UInt64(legacyHash) }
 
-    /// A placeholder for a list of tags that is too long to store. Removing any tag in a cache also removes the values with this tag.
+    /// Stands in for a list of tags that is too long to store. It matches every tag, so any tag removal in the cache removes the value.
     package static let wildcard = HashedTag(rawValue: .max)
 
     package var legacyHash: UInt32 { UInt32(truncatingIfNeeded: rawValue) }
@@ -19,10 +19,10 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     package static func < (left: HashedTag, right: HashedTag) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// The tags of a value in the form in which they are stored and sent: eight bytes each, little-endian, in ascending order.
+/// The encoded tags of a value, for storing and sending. Each tag takes eight little-endian bytes, and the tags are in ascending order.
 ///
-/// An entry has only four bits for the length of this list. The last tag is therefore repeated until the list has one of the lengths
-/// 0, 1, 2, 3, 4, 6, 8, 12, … 192.
+/// An entry has only four bits for the length of this list, so it supports only 16 lengths: 0, 1, 2, 3, 4, 6, 8, 12, … 192. The list is
+/// padded to the next supported length by repeating its last tag.
 package struct ValueTags: Hashable, Sendable {
     package static let countMax = 192
     package static let tagBytes = 8
@@ -34,7 +34,7 @@ package struct ValueTags: Hashable, Sendable {
 
     private init() { bytes = [] }
 
-    /// Creates the list of the distinct tags, or ``tooMany`` if there are more than ``countMax``.
+    /// Creates a list without duplicates. The result is ``tooMany`` if there are more than ``countMax`` distinct tags.
     package init(_ tags: some Sequence<HashedTag>) {
         var sorted = Set(tags).sorted()
         if sorted.count > Self.countMax { sorted = [.wildcard] }
@@ -85,7 +85,7 @@ package struct ValueTags: Hashable, Sendable {
 
     // MARK: Length codes
 
-    /// The length of a list, including its padding, for a four-bit code.
+    /// Decodes a four-bit length code. The result is the number of tags in the list, including its padding.
     @inline(__always)
     static func length(ofCode code: UInt32) -> Int { code < 2 ? Int(code) : Int((2 | code & 1) &<< (code &>> 1 &- 1)) }
 
@@ -108,6 +108,6 @@ extension EntryInfo {
         return (UnsafeRawBufferPointer(rebasing: content[..<end]), UnsafeRawBufferPointer(rebasing: content[end...]))
     }
 
-    /// The range of the value within the entry's content, with or without the tags before it.
+    /// Returns the range of the value within the entry's content. If `withTags` is set, the range also covers the tags before the value.
     func range(withTags: Bool) -> Range<Int> { (withTags ? 0 : tagBytes)..<tagBytes + valueBytes }
 }

@@ -28,7 +28,7 @@ struct WriteRequest {
     }
     @inline(__always)
     var contentBytes: Int { value.count &+ tags.count }
-    /// The entry's length field, which packs the content length and the length code of the tags.
+    /// The entry's length field. It holds the length of the content and a four-bit code for the number of tags.
     var length: UInt32 {
         if case .absence = content { return EntryRef.absence }
         return UInt32(truncatingIfNeeded: contentBytes) | ValueTags.code(forLength: tags.count / ValueTags.tagBytes) &<< 27
@@ -60,11 +60,11 @@ struct WriteRequest {
     }
 }
 
-/// The memory that an unfinished write has allocated so far. The write keeps this memory between attempts, even though it releases the
-/// lock. Otherwise a large value might never get all its pieces.
+/// The memory that an unfinished write has allocated so far. The write releases the lock between attempts, but keeps this memory.
+/// Otherwise, a large value might never get all its pieces.
 struct PendingWrite: Sendable {
     var entry: UInt32 = 0
-    /// The only or first chunk.
+    /// The first chunk, which is the only one unless the value is long.
     var chunk: UInt32 = 0
     /// The head of the chain of further pieces, which are allocated from last to first.
     var pieces: UInt32 = 0
@@ -76,7 +76,6 @@ enum WriteStep: Sendable {
     case done(WriteResult, Stamp)
     /// The shard has evicted as much as it may without releasing its lock. The caller must retry.
     case retry
-    /// The caller must free a page in another shard, trying `donor` first. Nothing was stamped or stored, but entries may have been
-    /// evicted.
+    /// The caller must free a page in another shard, trying `donor` first. Nothing was stamped or stored, but evictions may have occurred.
     case blocked(donor: Int)
 }

@@ -28,14 +28,14 @@ public final class ManualClock: Sendable {
     /// The wall-clock time, in milliseconds since 1970.
     public var wallMilliseconds: UInt64 { state.withLock { $0.wallMilliseconds } }
 
-    /// Advances both times, up to a hundred years after the start. A negative duration has no effect. When this returns, the peers that use
-    /// this clock have dropped their expired entries.
+    /// Advances the monotonic time and the wall clock. The clock stops a hundred years after its start, and ignores negative durations.
+    /// When this method returns, the peers that use this clock have dropped their expired entries.
     public func advance(by duration: Duration) {
         var left = duration.nanosecondsSaturating
         while left > 0, move(by: min(left, Self.stepMax)) { left -= Self.stepMax }
     }
 
-    /// The clock advances by at most a year at a time, because a store cannot compare timestamps that are more than four years apart.
+    /// Long advances are split into steps of one year, because a store cannot compare timestamps that are more than four years apart.
     private static let stepMax: Int64 = 365 * 86_400 * 1_000_000_000
 
     /// Advances the clock and notifies the watchers. Returns false if the clock has reached its limit.

@@ -4,7 +4,7 @@ internal import PeerCacheTier
 
 /// The error that reports a violation of the ``TierStore`` contract.
 public struct TierStoreProblem: Error, Sendable, CustomStringConvertible {
-    /// The rule that the store violated, and its actual result.
+    /// The rule that the store violated, and what the store returned instead.
     public let description: String
 }
 
@@ -76,7 +76,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         try await expect(long, at: [2], "for a value of 1 MB")
     }
 
-    /// Checks version order with pairs that differ in different parts of the version, including the high bit of a byte.
+    /// Checks that the store compares versions correctly. The test versions differ in various places, including the high bit of a byte.
     func order() async throws {
         let versions: [(UInt64, UInt32)] = [
             (1, 1), (1, 0x7F), (1, 0x80), (1, .max), (2, 0), (0x7F00, 0), (0x8000, 0), (1 << 62, 5), (1 << 63, 0),

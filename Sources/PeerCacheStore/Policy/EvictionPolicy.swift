@@ -14,15 +14,15 @@ package enum PolicyKind: Hashable, Sendable, CaseIterable {
 /// This is a struct instead of an enum with a case for each algorithm, because an enum's payload cannot be mutated in place.
 package struct EvictionPolicy: ~Copyable {
     package let kind: PolicyKind
-    /// The list for ``PolicyKind/lru``. Unless `movesOnEveryHit` is set, an entry moves to the front at most once per ``EraClock`` era, so
-    /// the order is accurate to within about a sixteenth of the list.
+    /// The list for ``PolicyKind/lru``. Unless `movesOnEveryHit` is set, an entry moves to the front at most once per ``EraClock`` era. Its
+    /// position can then differ from exact LRU order by about a sixteenth of the list's length.
     private(set) var lru = PolicyList(queue: 1)
     private let movesOnEveryHit: Bool
     private(set) var tinyLFU: TinyLFU
 
     /// - Parameters:
     ///   - entriesExpected: The estimated number of entries when memory is full, or 0 if unknown. Prefer a low estimate, because the
-    ///     frequency sketch is allocated up front, and a sketch that is too small only makes the first decisions slightly worse.
+    ///     frequency sketch is allocated up front. If the sketch is too small, only the first eviction decisions are slightly worse.
     ///   - movesOnEveryHit: Whether to use exact LRU, instead of moving an entry to the front only occasionally (see ``EraClock``).
     package init(_ kind: PolicyKind, entriesExpected: Int = 0, movesOnEveryHit: Bool = false) {
         self.kind = kind
@@ -62,7 +62,7 @@ package struct EvictionPolicy: ~Copyable {
     // MARK: Events
 
     /// Adds a new entry, whose hash and cost must already be set.
-    /// - Parameter explicit: Whether a caller wrote the value, as opposed to a load on a miss. Explicit writes are always admitted.
+    /// - Parameter explicit: `true` if a caller wrote the value, and `false` if it was loaded. Explicit writes are always admitted.
     @inline(__always)
     package mutating func inserted(_ handle: UInt32, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         switch kind {
@@ -108,7 +108,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// Takes over an entry that was in list `queue` of another policy of the same kind. The move is not a use, and it bypasses admission.
+    /// Takes over an entry from list `queue` of another policy of the same kind. The entry skips admission and does not count as used.
     package mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru: lru.pushFront(handle, entries)
@@ -152,7 +152,7 @@ package struct EvictionPolicy: ~Copyable {
     @inline(__always)
     package var isResizeDue: Bool { kind == .tinyLFU && tinyLFU.isResizeDue }
 
-    /// Resizes the sketch by one step, which allocates and copies at most 16 KiB. Returns `false` and keeps the size if memory is refused.
+    /// Resizes the sketch by one step, allocating and copying at most 16 KiB. If allocation fails, it keeps its size and returns `false`.
     @discardableResult
     package mutating func resize(_ memory: some PolicyMemory) -> Bool { kind == .lru || tinyLFU.resize(memory) }
 

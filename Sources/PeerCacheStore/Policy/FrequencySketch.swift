@@ -1,13 +1,13 @@
 /// Estimates how often each key was used recently, for `TinyLFU`. It is a count-min sketch (Cormode and Muthukrishnan, 2005) whose 4-bit
 /// counters are halved periodically (Einziger et al., "TinyLFU: A Highly Efficient Cache Admission Policy", 2017).
 ///
-/// There are 16 counters, or 8 bytes, per entry. Each cache line is divided into four rows of two words. A key has one counter in each row
-/// of a single line. In each row, one bit of the key's hash selects the word, and four more bits select the counter within the word.
+/// The sketch has one 8-byte word of 16 counters for each entry. A key's four counters are all in one CPU cache line. The line is divided
+/// into four rows of two words, and the key has one counter in each row. Five bits of the key's hash select that counter.
 struct FrequencySketch: ~Copyable {
     private static let wordsPerLine = 8
     private static let linesPerSlice = 64
     private static let resetMask: UInt64 = 0x7777_7777_7777_7777
-    /// How often the counters are halved, in increments per word of the sketch. Each halving also halves `increments`.
+    /// The counters are halved when `increments` reaches this many times the number of words. Each halving also halves `increments`.
     private static let incrementsPerWord = 10
 
     private var table = LineTable()
@@ -21,7 +21,7 @@ struct FrequencySketch: ~Copyable {
     /// Whether the sketch has no memory. Every frequency is 0 then.
     var isEmpty: Bool { table.lines == 0 }
 
-    /// Estimates a key's recent uses, up to 15, by reading one cache line. Uses made after the last halving are all counted in full.
+    /// Estimates how often a key was used recently, up to 15 times. The estimate includes every use since the last halving.
     @inline(__always)
     func frequency(_ hash: UInt32) -> Int {
         guard !isEmpty else { return 0 }
@@ -94,8 +94,8 @@ struct FrequencySketch: ~Copyable {
         return (row &* 2 &+ Int(byte & 1), UInt64(byte &>> 1 & 15) &* 4)
     }
 
-    /// Halves the counters in the next 4 KiB, which cover about 500 entries. Until the whole sketch is halved, some keys count twice as
-    /// much as others. That is harmless, because every increment calls this method, so the halving finishes quickly.
+    /// Halves the next 4 KiB of counters, which serve about 500 entries. While a halving is in progress, keys that it has not yet reached
+    /// look twice as popular. That is harmless, because every increment calls this method, so the halving finishes quickly.
     private mutating func halveSlice() {
         let end = min(halvingNext &+ Self.linesPerSlice, halvingEnd)
         while halvingNext < end {

@@ -1,10 +1,10 @@
 /// A table of 64-byte lines that backs the frequency sketch and the removal causes. It grows incrementally (Litwin, "Linear Hashing: A New
-/// Tool for File and Table Addressing", 1980). A new line starts as a copy of the line that it splits from, so no data is lost.
+/// Tool for File and Table Addressing", 1980). Each new line starts as a copy of the line whose keys it takes over, so no data is lost.
 ///
 /// Below 16 KiB the table is one allocation, which is resized in steps of 512 bytes. Above that, it adds and removes *pieces* of 16 KiB.
 /// The table therefore exceeds its target size by less than a piece, and no step copies more than 16 KiB.
 ///
-/// All words are written atomically, because a piece may be an arena page that a lock-free reader reaches through a stale offset.
+/// All words are written atomically. A piece may be an arena page, and a lock-free reader may still have a stale offset into that page.
 struct LineTable: ~Copyable {
     static let lineBytes = 64
     static let pieceBytes = 16 << 10
@@ -60,7 +60,7 @@ struct LineTable: ~Copyable {
         while pieces > 0 { removePiece(memory) }
     }
 
-    /// Rounds a line count to a supported size. Above 16 KiB, the table gains a piece only if it needs at least three quarters of it.
+    /// Rounds a line count to a supported size. Above 16 KiB, a piece is added only if at least three quarters of the piece are needed.
     @inline(__always)
     private static func rounded(_ wanted: Int) -> Int {
         wanted <= pieceLines

@@ -1,7 +1,7 @@
 /// Gives an eviction policy access to entries that the store owns. Handle 0 means no entry.
 ///
-/// All calls are made under the lock that protects the policy. The protocol has accessor methods instead of returning a reference, so that
-/// the store can use atomics for the words that lock-free readers read.
+/// The caller must hold the lock that protects the policy. The protocol has a getter and a setter for each field, instead of returning a
+/// reference to the entry. That lets the store use atomics for the fields that lock-free readers can see.
 package protocol PolicyEntries {
     /// Returns the 32 bits of the key's hash that the entry stores.
     func hash(_ handle: UInt32) -> UInt32
@@ -31,7 +31,7 @@ package enum PolicyState {
     package static let admitted: UInt8 = 0b0100_0000
     package static let all = queueMask | frequencyMask | admitted
 
-    /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. Returns `nil` if the state would not change, so that no lock is needed.
+    /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. If the hit changes nothing, this returns `nil` and no lock is needed.
     @inline(__always)
     package static func afterHit(_ state: UInt8) -> UInt8? { state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift) }
 }

@@ -1,6 +1,6 @@
 /// An intrusive doubly linked list of entries in eviction order, which also tracks their total cost. All operations take O(1).
 package struct PolicyList {
-    /// The number that entries store to identify their list. It is in `1...3`, or 0 for the list of tombstones.
+    /// Identifies this list. Each entry in the list stores this number. It is in `1...3`, or 0 for the list of tombstones.
     let queue: UInt8
     /// The front is the newest entry and the back is the oldest. Both are 0 if the list is empty.
     private(set) var front: UInt32 = 0

@@ -1,4 +1,4 @@
-/// A fixed-size sample of the keys that ``TinyLFU`` has recently rejected, with the time of their last use on the ``EraClock``.
+/// A fixed-size sample of the keys that ``TinyLFU`` has recently rejected. It records the ``EraClock`` era in which each key was last used.
 ///
 /// Larger caches sample a smaller fraction of their keys. In a cache of `n` entries, a record is overwritten after about `n` rejections.
 struct RejectedKeys {
@@ -6,7 +6,7 @@ struct RejectedKeys {
     private static let eraBits: UInt64 = 6
     private static let eraMask: UInt8 = 0b11_1111
 
-    /// Each word holds four records. A record has ten nonzero bits of the key's hash, and the low six bits of an ``EraClock`` reading.
+    /// Each word holds four records. A record consists of a nonzero 10-bit fingerprint of the key and the low six bits of the era.
     private var words = SIMD64<UInt64>.zero
 
     /// Whether the key is part of the sample in a cache with this many entries.
@@ -18,7 +18,7 @@ struct RejectedKeys {
         words[word] = words[word] & ~(0xFFFF &<< shift) | record &<< shift
     }
 
-    /// Returns how many ``EraClock`` eras ago a key was last used, or `nil` if it has no record. One key in 1,000 matches a wrong record.
+    /// Returns the number of eras since a key's last use, or `nil` if it has no record. One key in 1,000 matches another key's record.
     func age(_ hash: UInt32, era: UInt8) -> UInt8? {
         let (word, shift, tag) = Self.position(hash), record = words[word] &>> shift & 0xFFFF
         return record &>> Self.eraBits == tag ? (era &- UInt8(truncatingIfNeeded: record)) & Self.eraMask : nil

@@ -5,7 +5,7 @@
 /// queue only if it was used more often than the entry that it would evict there. This *admission filter* is off while the working set
 /// changes (``WorkingSetShift``).
 ///
-/// The policy is not told its capacity. It estimates the capacity as the total cost that its entries had when memory last ran out.
+/// The policy is not told its capacity. Whenever memory runs out, it takes the total cost of its entries as an estimate.
 struct TinyLFU: ~Copyable {
     /// The maximum number of entries examined to find a victim. At this limit, even a recently used entry may be evicted.
     static let scanMax = 256
@@ -18,7 +18,7 @@ struct TinyLFU: ~Copyable {
     private var sketch = FrequencySketch()
     private var rejected = RejectedKeys()
     private var shift = WorkingSetShift()
-    /// The sketch is sized for this many entries from the start, because growing a sketch makes unrelated keys inherit each other's counts.
+    /// The sketch is sized for this many entries from the start. Growing it later would make keys inherit the counts of unrelated keys.
     private var entriesExpected: Int
 
     init(entriesExpected: Int) { self.entriesExpected = entriesExpected }
@@ -42,7 +42,7 @@ struct TinyLFU: ~Copyable {
         window.pushFront(handle, entries)
         capacity = max(capacity, cost)
         climber.missed(entries: count)
-        // Until memory is full, the main queue grows with every insert. Move at most two entries, to bound the work.
+        // While the main queue has room, entries move there without passing the admission filter. Move at most two, to bound the work.
         for _ in 0..<2 where window.cost > windowCostMax && window.back != handle && hasRoom(for: window.back, entries) {
             moveToMain(window.back, entries)
         }
@@ -149,7 +149,7 @@ struct TinyLFU: ~Copyable {
         return true
     }
 
-    /// Returns whether `candidate` may displace `mainVictim`. An explicit write always may, because it might be impossible to reload.
+    /// Returns whether `candidate` may displace `mainVictim`. Explicit writes are always admitted, because they may not be reloadable.
     private func isAdmitted(_ candidate: UInt32, insteadOf mainVictim: UInt32, _ entries: some PolicyEntries) -> Bool {
         entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(mainVictim, entries)
     }

@@ -1,6 +1,6 @@
-/// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). The window
-/// keeps growing or shrinking while the hit ratio rises, and otherwise the direction reverses. Each step is smaller than the previous one,
-/// but an abrupt change in the hit ratio resets the step size.
+/// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). If the
+/// last step improved the hit ratio, the next step goes in the same direction. Otherwise, it goes in the opposite direction. Each step is
+/// smaller than the previous one, but an abrupt change in the hit ratio resets the step size.
 struct WindowClimber {
     static let windowFractionMin = 0.01
     static let windowFractionMax = 0.8
@@ -8,11 +8,11 @@ struct WindowClimber {
     private static let stepDecay = 0.98
     /// An additional factor by which the step size shrinks when the search reverses its direction.
     private static let reversalDecay = 0.7
-    /// A change in the hit ratio of this size indicates a new workload.
+    /// If the hit ratio changes by at least this much, the workload has probably changed, and the step size is reset.
     private static let restartThreshold = 0.05
     private static let requestsPerEntry = 10
-    /// A measurement lasts `requestsPerEntry` requests per entry, and assumes at least this many entries. In a shorter measurement, noise
-    /// would keep restarting the search.
+    /// The hit ratio is measured over `requestsPerEntry * max(entries, entriesMin)` requests. Without this minimum, a small cache would
+    /// have noisy measurements, and the noise would keep restarting the search.
     private static let entriesMin = 400
 
     private(set) var windowFraction = 0.08

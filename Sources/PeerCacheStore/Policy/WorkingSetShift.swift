@@ -1,21 +1,22 @@
 /// Detects that the working set has changed, so that ``TinyLFU`` can evict by recency until the new keys are cached.
 ///
-/// After such a change, the old entries still have high frequencies, so admission would keep rejecting the new keys. To detect this, the
-/// policy watches for rejected keys that are requested again. If the next entry to be evicted went unused between the two requests, keeping
-/// that entry was a mistake, and the miss is evidence of a change. LIRS makes the same comparison (Jiang and Zhang, SIGMETRICS 2002). A
-/// scan produces no evidence because it uses each key once. A loop produces none because it keeps using the cached entries.
+/// After such a *shift*, the old entries still have high frequencies, so the admission filter would keep rejecting the new keys. The policy
+/// therefore watches for rejected keys that are requested again, and then looks at the next eviction victim. If the victim was not used
+/// between the key's two requests, the policy should have kept the key instead. Such a miss is evidence of a shift. LIRS makes the same
+/// comparison (Jiang and Zhang, SIGMETRICS 2002). A scan produces no evidence, because it uses each key only once. A loop produces no
+/// evidence either, because it keeps using the cached entries.
 struct WorkingSetShift {
-    // A miss that is evidence of a new working set adds `gain` to the score, and every insert subtracts 1. The score therefore rises only
-    // if more than a quarter of the misses are evidence, which rules out accidental matches. Only keys that ``RejectedKeys`` samples count.
+    // Each miss that is evidence of a shift adds `gain` to the score, and each insert subtracts 1. So the score rises only if more than a
+    // quarter of the misses are evidence. Accidental matches are too rare for that. Only the keys sampled by ``RejectedKeys`` are scored.
     private static let gain = 4
     private static let threshold = 12
     private static let scoreMax = 32
-    /// How much a hit in the main queue lowers the score, because it shows that the old entries are still in use.
+    /// A hit in the main queue lowers the score by this much, because the hit shows that the old entries are still in use.
     private static let hitPenalty = 4
 
     private var score = 0
-    /// How long the old working set has been idle: the ``EraClock`` era in which the eviction victim at the start of the shift was last
-    /// used. Later victims do not update this era, because hits from before the shift can requeue them and make them look recently used.
+    /// The ``EraClock`` era since which the old working set has been idle. It is taken from the eviction victim when the shift begins.
+    /// Later victims are not consulted, because they can look recently used if a hit from before the shift has requeued them.
     private(set) var idleSince: UInt8 = 0
 
     var isDetected: Bool { score > Self.threshold }
