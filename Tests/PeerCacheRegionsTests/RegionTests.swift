@@ -202,7 +202,7 @@ import PeerCacheTestTraits
     @Test func valuesAreReplicatedAcrossRegions() async throws {
         try await withRegions(CacheOptions(ttl: .seconds(600), nearFor: .zero, acrossRegions: .values)) { regions in
             let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
-            // During the first 30 seconds after the cluster forms, an owner cannot know whether other peers have written to its keys.
+            // Wait until the clusters are 30 seconds old. Until then, an owner cannot know whether other peers have written to its keys.
             for cluster in [regions.eu, regions.us] {
                 try await eventually("the owners know of all writes to their keys") {
                     cluster.clock.advance(by: .seconds(1))
@@ -253,7 +253,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// This happens if `discovery` returns the peers of all regions.
+    /// A peer may try to join the wrong region if `discovery` returns the peers of all regions.
     @Test func peersOfAnotherRegionDoNotJoin() async throws {
         let eu = try CachePeer(
             configuration: testConfiguration {

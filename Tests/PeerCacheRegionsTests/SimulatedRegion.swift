@@ -7,11 +7,11 @@ import PeerCacheTesting
 @testable import PeerCacheRegions
 @testable import PeerCacheEngine
 
-/// A model of cross-region invalidation in virtual time, used by `SimulatedRegionTests`. The link fails, peers join, leave and crash, and
-/// the remote region's database lags.
+/// A model of cross-region invalidation in virtual time, used by `SimulatedRegionTests`. In the model, the link between the regions can
+/// fail, and the remote region's database can lag. Peers join, leave and crash.
 ///
-/// The model uses the production types to track pending invalidations, but reimplements the sending logic in minimal form. All times are in
-/// milliseconds.
+/// The model uses the production types to track pending invalidations, but it has its own minimal version of the sending logic. All times
+/// are in milliseconds.
 struct SimulatedRegion {
     private struct Peer {
         let id: UInt64
@@ -25,7 +25,7 @@ struct SimulatedRegion {
     private struct Transfer {
         var batch: Outbox.Batch?
         var buckets: BucketSet?
-        /// The times at which the request arrives, the response arrives and the sender times out.
+        /// The arrival time of the request, the arrival time of the response, and the sender's deadline.
         var arrivesAt: Int64, responseArrivesAt: Int64, timesOutAt: Int64
         var hasArrived = false
     }
@@ -76,7 +76,8 @@ struct SimulatedRegion {
             for _ in 0..<Int.random(in: 0...3, using: &random) { write(.random(in: 0..<Self.keys, using: &random)) }
             read(.random(in: 0..<Self.keys, using: &random))
         }
-        // No more faults occur. First check that the invalidations arrive, then that values loaded from the lagging database are replaced.
+        // Stop injecting faults. First check that the invalidations arrive. Then check that the remote region replaces any stale values
+        // that it loaded from the lagging database.
         heal()
         advance(12_000)
         let hasOlder = (0..<Self.keys).filter { key in

@@ -30,7 +30,7 @@ struct SimulatedValues {
     private enum Request {
         case drop(same: Int?), query(seen: UInt64), sendValue(seen: UInt64, version: Int)
     }
-    /// A change in transit, with its sending region and peer and its destination region.
+    /// A change in transit. `region` and `peer` identify the sender, and `other` is the destination region.
     private struct Transfer {
         let region: Int, peer: Int, other: Int
         let change: Outbox.Change

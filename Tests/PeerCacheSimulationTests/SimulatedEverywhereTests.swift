@@ -3,8 +3,10 @@ import Testing
 import WireSamples
 import PeerCacheTestTraits
 
-/// Checks that no instance's `Everywhere` value goes back in time, that all instances converge, and that none reads an older value after a
-/// reload.
+/// Checks three properties of `Everywhere` values:
+/// - An instance never replaces its value with an older one.
+/// - All instances eventually have the same value.
+/// - After a reload, no instance reads a value from before that reload.
 @Suite(.parallel) struct SimulatedEverywhereTests {
     @Test(arguments: Seeds.chosen(1...12)) func allInstancesConverge(seed: UInt64) {
         var simulation = SimulatedEverywhere(seed: seed)
@@ -13,9 +15,9 @@ import PeerCacheTestTraits
         #expect(simulation.confirmed > 10 && simulation.loads > 10 && simulation.kills > 0 && simulation.cuts > 0)
     }
 
-    /// The simulation must detect these deliberate bugs:
-    /// - `answersNonMembers`: A new instance gets an older value from a peer that does not know the instance as a member yet.
-    /// - `confirmsToAll`: A new instance gets an older value from a peer that the reloading instance does not know about.
+    /// The simulation must detect these deliberate bugs. Each bug lets a new instance get an outdated value from a peer:
+    /// - `answersNonMembers`: The peer responds before it knows that the new instance is a member.
+    /// - `confirmsToAll`: The peer has missed a reload, because the reloading instance does not know about the peer.
     @Test(arguments: [SimulatedEverywhere.Mutant.answersNonMembers, .confirmsToAll]) func mutantsAreDetected(
         mutant: SimulatedEverywhere.Mutant
     ) {

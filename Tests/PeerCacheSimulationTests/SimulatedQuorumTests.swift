@@ -5,8 +5,8 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct SimulatedQuorumTests {
     private static let placements = Result { try PlacementCache() }
 
-    /// Runs strict caches under message loss, duplicates, crashes, partitions and evictions. Every hit must be consistent with a single
-    /// register that is allowed to lose its value.
+    /// Runs strict caches with lost messages, duplicate messages, crashes, partitions and evictions. Each key must behave like a single
+    /// linearizable register, except that a read may always miss.
     @Test(arguments: QuorumScenario.Profile.allCases) func historiesAreLinearizable(_ profile: QuorumScenario.Profile) throws {
         let placements = try Self.placements.get()
         var statistics = QuorumStatistics()
@@ -21,10 +21,11 @@ import PeerCacheTestTraits
     }
 
     /// Each seed produces a situation in which a slot could stay unavailable after all peers have returned:
-    /// - 35,299: Some peers bootstrap the slot. A short-lived placement then has the same voters, and a partition follows. Afterwards, all
-    ///   peers know that there is no older voter list.
-    /// - 40,433,689: A former voter discards the slot because all new voters are voting. A partitioned peer does not learn of this.
-    /// - 70,040,995: Four peers each vote alone under different placements, and all report that no write can have completed.
+    /// - 35,299: Some peers bootstrap the slot. The placement then changes briefly, but the slot keeps the same voters. A partition
+    ///   follows. Afterwards, all peers know that the slot had no earlier voters.
+    /// - 40,433,689: A former voter discards the slot because all new voters have started voting. A partitioned peer does not learn that
+    ///   the slot was discarded.
+    /// - 70,040,995: Four peers have different placements, and each peer votes alone. All four report that no write can have completed.
     @Test(arguments: [35_299, 40_433_689, 70_040_995] as [UInt64]) func allSlotsAreAvailableOnceAllPeersReturn(_ seed: UInt64) throws {
         var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: .split), placements: Self.placements.get())
         try simulation.run()
@@ -43,7 +44,7 @@ import PeerCacheTestTraits
         #expect(history(write1, write2, Event(.read(2), start: 40, end: 50)).isLinearizable)
         #expect(!history(write1, write2, Event(.read(1), start: 40, end: 50)).isLinearizable)
         #expect(history(write1, write2, Event(.read(1), start: 25, end: 50)).isLinearizable)
-        // A read must not return the old value after another has returned the new one.
+        // After one read has returned the new value, a later read must not return the old value.
         let long = Event(.write(2), start: 20, end: 90)
         #expect(!history(write1, long, Event(.read(2), start: 40, end: 50), Event(.read(1), start: 60, end: 70)).isLinearizable)
         // A removal counts as a write. An unanswered removal may take effect at any later time.

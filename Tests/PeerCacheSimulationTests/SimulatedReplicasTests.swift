@@ -3,8 +3,8 @@ import Testing
 import WireSamples
 import PeerCacheTestTraits
 
-/// Moves slots while keys are written and read. No read may return a value that was overwritten before it began, and all replicas must
-/// agree in the end.
+/// Moves slots while keys are written and read. A read must never return a value that was overwritten before the read began. All replicas
+/// must agree in the end.
 @Suite(.parallel) struct SimulatedReplicasTests {
     @Test(arguments: Seeds.chosen(1...3)) func readsStayFreshThroughDeploysAndCrashes(seed: UInt64) throws { try expectNoProblem(seed) }
 
@@ -18,8 +18,8 @@ import PeerCacheTestTraits
         #expect(simulation.statistics.increments > 200)
     }
 
-    /// Seed 2 checks that the peers in a minority do not regain their ownership lease until they have learned that the other peers are
-    /// alive.
+    /// Seed 2 covers peers that lose their ownership lease because they are in a minority. They must not regain the lease until they have
+    /// learned that the other peers are alive.
     @Test(arguments: Seeds.chosen([2])) func sessionsAndCountersSurviveEveryKindOfFault(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(sessions: seed))
         try simulation.run()
@@ -66,8 +66,8 @@ import PeerCacheTestTraits
         #expect(simulation.statistics.crashes > 0 && simulation.statistics.replays > 0)
     }
 
-    /// Covers tag removals, expiry, failing loaders and `getOrLoad`. No read may return a value that was replaced or removed before it
-    /// began.
+    /// Covers tag removals, expiry, failing loaders and `getOrLoad`. A read must never return a value that was replaced or removed before
+    /// the read began.
     @Test(arguments: Seeds.chosen(1...4)) func removedValuesAreNeverRead(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(loading: seed)
         (scenario.operations, scenario.changeInterval) = (600, 50..<600)
@@ -78,7 +78,7 @@ import PeerCacheTestTraits
         #expect(!scenario.expires || simulation.statistics.expiredHits > 0)
     }
 
-    /// A replica misses a write, and the value is removed by its tag before the replica has caught up.
+    /// A replica misses a write. Before the replica catches up, a tag removal deletes the written value.
     @Test func replicaDropsTombstoneThatOwnersWatermarkCovers() throws { try expectNoProblem(.init(loading: 86_141)) }
 
     /// These seeds guard against specific bugs:
@@ -98,22 +98,23 @@ import PeerCacheTestTraits
         try expectNoProblem(scenario)
     }
 
-    /// An owner can lose a slot while it is still fetching that slot. It must still count as the slot's last owner, or a read could return
-    /// an older value.
+    /// An owner can lose a slot while it is still fetching that slot. That peer must still count as the slot's most recent owner.
+    /// Otherwise, a read could return a stale value.
     @Test func consecutiveJoinsCauseNoStaleReads() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 10_079_899)
         (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, false)
         try expectNoProblem(scenario)
     }
 
-    /// Both replicas of a key crash in succession. Writes that only they had are lost, but the remaining peers must still agree.
+    /// Both replicas of a key crash, one after the other. A write is lost if no other peer had it, but the remaining peers must still
+    /// agree.
     @Test func survivorsAgreeAfterAllReplicasCrash() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 2_152_225)
         (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, false)
         try expectNoProblem(scenario)
     }
 
-    /// If the owner leaves gracefully and its successor has missed a write, the successor must not serve its stale value.
+    /// An owner leaves gracefully, and its successor has missed a write. The successor must not serve the value from before that write.
     @Test(arguments: [29, 1_057, 1_093] as [UInt64]) func replicaThatMissedWriteServesNoStaleValueAsOwner(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(mixed: seed)
         (scenario.operations, scenario.changeInterval, scenario.splits, scenario.losses) = (300, 50..<400, false, 40)

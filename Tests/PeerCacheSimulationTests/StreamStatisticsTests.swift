@@ -3,7 +3,7 @@ import Testing
 import WireSamples
 import PeerCacheTestTraits
 
-/// Checks that the simulated streams match measurements on Linux to within 5 percentage points.
+/// Compares the simulated streams with real connections that were measured on Linux. The results may differ by at most 5 percentage points.
 @Suite(.parallel) struct StreamStatisticsTests {
     private static let seed = Seeds.chosen(1...1)[0]
 

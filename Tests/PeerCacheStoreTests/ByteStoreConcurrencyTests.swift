@@ -11,8 +11,8 @@ private final class SharedClock: Sendable {
     let last = Atomic<UInt64>(StoreFixture.milliseconds << 16)
 }
 
-/// Uses one store from several threads. No value may be torn, the limit must hold, and the invariants must hold afterwards. This suite also
-/// runs under Thread Sanitizer.
+/// Uses one store from several threads. Reads must never see a torn value, and the store must stay within its memory limit. The store's
+/// invariants are checked at the end. This suite also runs under Thread Sanitizer.
 @Suite(.parallel) struct ByteStoreConcurrencyTests {
     @Test(arguments: Seeds.chosen(1...2), PolicyKind.allCases)
     func concurrentOperationsSeeWholeValuesAndRespectLimit(seed: UInt64, policy: PolicyKind) async throws {

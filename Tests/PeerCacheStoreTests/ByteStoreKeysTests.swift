@@ -7,7 +7,7 @@ import PeerCacheTestTraits
 
 /// Tests listing the keys of a cache.
 @Suite(.parallel) struct ByteStoreKeysTests {
-    /// Each key must be listed exactly once, in batches of whole buckets, however many entries share an index block.
+    /// Each key must be listed exactly once, no matter how many entries share an index block. Each batch of keys covers whole buckets.
     @Test(arguments: [100, 3_000, 30_000]) func listsEveryKeyOnce(count: UInt64) throws {
         let store = try ByteStore(limit: 16 << 20, shards: nil), now = Tick(1_000)
         let caches = [try store.register("a"), try store.register("b")]

@@ -30,7 +30,8 @@ import PeerCacheTestTraits
         #expect(fixture.knownStamp(keys[1]) >= Fixture.stamp(1))
     }
 
-    /// With exact LRU, a loop over more keys than fit never hits. A loop that fits hits in every round but the first.
+    /// The test reads a set of keys in a loop, using exact LRU. If the set is too large for the store, every read misses. If the set fits,
+    /// only the first round misses.
     @Test func loopHitsOnlyIfItFits() throws {
         let fixture = try Fixture(limit: 1 << 20)
         func hits(_ count: Int) -> Int {
@@ -128,7 +129,8 @@ import PeerCacheTestTraits
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    /// Ticks wrap around and a timer wheel starts at tick 0, so expiry must work in both halves of the tick range.
+    /// The tick counter wraps around, and a timer wheel starts at tick 0. Expiry must work whether the current tick is in the lower or the
+    /// upper half of the counter's range.
     @Test func expiryWorksInBothHalvesOfTickRange() throws {
         for milliseconds in [1_700_000_000_000, 1_790_000_000_000, 1_924_145_348_500] as [UInt64] {
             let fixture = try Fixture()

@@ -116,7 +116,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Values must be read back unchanged for every length near the size boundaries of chunks and pieces.
+    /// The store changes a value's layout at certain lengths. Values with lengths near those boundaries must be read back unchanged.
     @Test func valuesOfAnyLengthRoundTrip() throws {
         let fixture = try StoreFixture(shards: 1)
         let borders = [128, 1024, 2048, 4096, 4096 + 4092, 4096 + 2 * 4092, 65_536, 200_000]

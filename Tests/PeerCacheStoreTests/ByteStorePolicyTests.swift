@@ -79,7 +79,8 @@ import PeerCacheTestTraits
         #expect(policyBytes > subject.store.memory.entries * 3, "\(policyBytes) bytes")
     }
 
-    /// The tables that grow with the number of entries must get their memory without emptying the store.
+    /// Some internal tables grow with the number of entries. A full store must make room for these tables without evicting most of its
+    /// values.
     @Test(arguments: PolicyKind.allCases) func fullStoreStaysFullWhileTablesGrow(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20, shards: 2)
         let cache = try subject.store.register("items")
@@ -149,7 +150,7 @@ import PeerCacheTestTraits
         #expect((0..<300).allSatisfy { subject.read(subject.key($0, cache)) })
     }
 
-    /// A value that is larger than the quota is not stored, and removes only the previous value of its own key.
+    /// A value that is larger than the quota is not stored. The write removes the key's previous value, but does not evict other keys.
     @Test func valueLargerThanQuotaIsNotStored() throws {
         let subject = try Subject(.lru, limit: 64 << 20)
         let cache = try subject.store.register("items")

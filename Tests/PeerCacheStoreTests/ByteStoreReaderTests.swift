@@ -28,7 +28,7 @@ import PeerCacheTestTraits
         #expect(store.checkInvariants() == nil)
     }
 
-    /// If a value exceeds the limit, the closure receives its length but not its bytes.
+    /// If a value is longer than the `upTo` limit, the closure receives the value's length but not its bytes.
     @Test(arguments: [10, 1500, 70_000, 150_000]) func visitOmitsBytesOfValuesAboveLimit(byteCount: Int) throws {
         let fixture = try StoreFixture()
         let key = fixture.key("a")

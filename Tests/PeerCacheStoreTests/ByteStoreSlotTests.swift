@@ -26,8 +26,8 @@ import PeerCacheTestTraits
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    /// During a transfer, a cache's entries are checked against the watermarks of the sending peers. The watermarks that other caches have
-    /// left in the slot are ignored.
+    /// During a transfer, the store checks incoming entries against the watermarks of the sending peers. It ignores the slot's existing
+    /// watermarks, which other caches have raised.
     @Test func transferIgnoresExistingWatermarksOfSlot() throws {
         let fixture = try Fixture(), store = fixture.store
         let other = try store.register("others")
@@ -42,7 +42,8 @@ import PeerCacheTestTraits
         store.beginTransfer(fixture.slot, [fixture.cache])
         #expect(fixture.apply(first, Fixture.stamp(50)) == .stored)
         #expect(fixture.apply(foreign, Fixture.stamp(99)) == .discarded)
-        // One sending peer reports a watermark of 70. Another has missed the removal behind that watermark, and sends an older entry.
+        // One sending peer has dropped a tombstone, and reports a watermark of 70. A second peer missed that removal, and sends an entry
+        // with an older stamp.
         raiseWatermarks(to: 70)
         #expect(fixture.apply(second, Fixture.stamp(60)) == .discarded)
         #expect(fixture.apply(second, Fixture.stamp(80)) == .stored)
@@ -117,7 +118,7 @@ import PeerCacheTestTraits
             for key in stable { fixture.apply(key, Fixture.stamp(1)) }
             var written = 0
             let seen = fixture.contents(of: fixture.slot) { _ in
-                // Insert and drop entries between the buckets, so that the index is resized during the iteration.
+                // Insert and drop entries each time the iteration moves to the next bucket. This resizes the index during the iteration.
                 for _ in 0..<40 {
                     written += 1
                     fixture.apply(fixture.key("new \(written)"), Fixture.stamp(written))

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
             return store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .explicit, now: now)
         }
 
-        /// Stores entries with rising stamps, which no watermark rejects.
+        /// Stores entries with increasing stamps, so that the eviction watermarks do not reject any of them.
         func fill(_ numbers: Range<Int>, in cache: CacheIndex, bytes: Int = 1_000) {
             for number in numbers { apply(number, in: cache, at: number + 1, bytes: bytes) }
         }

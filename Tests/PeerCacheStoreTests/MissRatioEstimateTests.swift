@@ -6,8 +6,11 @@ import Testing
 @testable import PeerCacheStore
 import PeerCacheTestTraits
 
-/// Compares a store's hit ratio estimates for half and double its memory with real stores of those sizes. If `PEERCACHE_TRACES` names a
-/// folder of unpacked traces (`NAME.bin`, in the format that `Benchmarks/README.md` describes), they are replayed too.
+/// A store estimates the hit ratios that it would have with half as much memory and with twice as much. These tests compare the estimates
+/// with the hit ratios of real stores of those sizes.
+///
+/// To replay recorded traces as well, set `PEERCACHE_TRACES` to a folder of unpacked `NAME.bin` files. `Benchmarks/README.md` describes
+/// their format.
 @Suite(.parallel) struct MissRatioEstimateTests {
     struct Request {
         var key: UInt32
@@ -49,8 +52,8 @@ import PeerCacheTestTraits
             abs(estimate.double - double) <= 0.02, "\(name): hit ratio with double the memory is \(double), estimated \(estimate.double)")
     }
 
-    /// As in most applications, a few keys are hot and some are read only once. The store has 12 MiB because the estimates are less
-    /// accurate below about 10 MiB, where the sample has only a few hundred keys.
+    /// As in most applications, a few keys are hot and some are read only once. The store's limit is 12 MiB, because the estimates are less
+    /// accurate below about 10 MiB. A store that small samples only a few hundred keys.
     @Test(arguments: PolicyKind.allCases) func estimatesAreWithinTwoPercentagePoints(policy: PolicyKind) throws {
         var random = SeededRandom(seed: 5)
         let requests = (0..<200_000).map { number -> Request in

@@ -4,12 +4,12 @@ import Testing
 @testable import PeerCacheStore
 import PeerCacheTestTraits
 
-/// Tests that the store reports why a key has no value. For each cause, it checks 100,000 misses in a store that was filled with three
-/// times as many entries. Debug builds use a tenth of these numbers.
+/// Tests that the store reports why a key has no value. Each store is first filled with 300,000 entries. The tests then check 100,000
+/// misses for each cause. Debug builds use a tenth of these numbers.
 @Suite(.parallel) struct RemovalCauseTests {
     private static let count = _isDebugAssertConfiguration() ? 10_000 : 100_000
 
-    /// A full store with one cache and all slots, and a clock that advances with the writes.
+    /// A full store that has one cache and holds all slots. Its clock advances by 1 ms after every 100 writes.
     private final class Subject {
         let store: ByteStore, cache: CacheIndex
         var milliseconds = StoreFixture.milliseconds, writes: UInt64 = 0
@@ -45,7 +45,7 @@ import PeerCacheTestTraits
             }
         }
 
-        /// Returns the number of keys that miss, and the fraction of those for which the store reports the given cause.
+        /// Returns the number of keys that miss, and the fraction of those misses that the store attributes to `cause`.
         func misses(_ kind: String, _ cause: RemovalCause?) -> (count: Int, right: Double) {
             var misses = 0, right = 0
             for number in 0..<RemovalCauseTests.count {

@@ -87,7 +87,7 @@ import PeerCacheTestTraits
         fixture.store.raiseClearWatermark(fixture.cache, to: StoreFixture.stamp(20))
         #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .discarded)
         #expect(apply(Write(version: 3, stamp: 21), key, fixture) == .stored)
-        // A higher version that was written before the clear is still rejected.
+        // A write from before the cache was cleared is still rejected, even though its version is higher.
         #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .superseded)
     }
 

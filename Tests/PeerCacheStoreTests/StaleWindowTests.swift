@@ -4,7 +4,8 @@ import PeerCacheStore
 import Testing
 import PeerCacheTestTraits
 
-/// Tests stale values, which are kept after their TTL, and entries that record that a key has no value.
+/// Tests stale values and absences. A stale value is kept after its TTL has ended. An absence is an entry that records that a key has no
+/// value.
 @Suite(.parallel) struct StaleWindowTests {
     typealias Fixture = StoreFixture
     private static let ticks: UInt32 = 100

@@ -55,7 +55,7 @@ struct StoreModel {
 
     // MARK: Writes
 
-    /// The entries that a write has evicted, either as a number of least recently used entries or as a list of keys.
+    /// Describes which entries a write has evicted. With exact LRU, a count is enough. Other policies need a list of keys.
     enum Evictions {
         case leastRecent(Int)
         case keys([TestKey])

@@ -200,8 +200,8 @@ private struct ModelRun {
             && quotasAreRespected() && agree(store.storedInfo(key.id, bytes), model.visible(key)?.info, "entry after write")
     }
 
-    /// Drops the model's expired entries, because a write does the same in the store. The store drops only a few entries per write. If more
-    /// than ten have expired, this method therefore also expires them in the store.
+    /// Drops the model's expired entries, because the store drops its expired entries during a write. However, one write drops only a few
+    /// of them. If more than ten entries have expired, this method also calls `expire` on the store, so that the store matches the model.
     private mutating func expireBeforeWrite(_ key: TestKey) {
         guard model.slots.contains(key.id.slot.index) else { return }
         let (before, now) = (model, now)
@@ -254,7 +254,7 @@ private struct ModelRun {
         return quotasAreRespected()
     }
 
-    /// Changes the memory limit, but only in runs whose store is small enough to evict anyway.
+    /// Changes the memory limit. Does nothing in runs whose store is so large that it never evicts.
     private mutating func changeLimit() -> Bool {
         guard limit < 8 << 20 else { return true }
         let (bytes, before) = (2 << 20 + pick(2 << 20), store.memory.evictions)

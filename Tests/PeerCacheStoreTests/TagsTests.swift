@@ -21,7 +21,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The lengths are near the size limits of lock-free reads, chunks and pieces.
+    /// The store reads or lays out a value differently at certain lengths. The test uses lengths near those boundaries.
     @Test(arguments: [0, 1, 7]) func valuesRoundTripWithAndWithoutTags(count: Int) throws {
         let tags = ValueTags(hashes: (0..<count).map { UInt32($0) &* 0x9E37_79B1 })
         #expect(tags.count == count)
@@ -66,7 +66,8 @@ import PeerCacheTestTraits
         fixture.store.removeLegacyTag(1, through: StoreFixture.stamp(10).clock)
         for key in [one, both] { #expect(fixture.read(key) == nil && fixture.storedInfo(key) == nil) }
         for key in [other, none] { #expect(fixture.read(key) != nil && fixture.storedInfo(key) != nil) }
-        // The latest known stamp changes, so that an update notices the removal. Writes older than the value are rejected.
+        // The removal raises the key's latest known stamp, so that a concurrent update notices the removal. The store rejects writes that
+        // are older than the removed value.
         #expect(fixture.knownStamp(both) > StoreFixture.stamp(2))
         #expect(apply(both, tags: [], StoreFixture.stamp(1)) == .discarded)
         // A value that was loaded before the tag removal reads as a miss. A value that was loaded afterwards is a hit.
@@ -103,8 +104,8 @@ import PeerCacheTestTraits
         #expect(target.store.legacyTagRemovals == fixture.store.legacyTagRemovals && target.store.legacyTagRemovals.count == 4)
     }
 
-    /// Legacy tag removals are approximate, so they can also remove a value with a different tag. Such a false positive must not affect
-    /// other keys.
+    /// Legacy tag removals are approximate, so they can also remove a value that has a different tag. One such false positive must not
+    /// cause misses for other keys.
     @Test func legacyRemovalsHaveFewFalsePositives() {
         for tag in 0..<1_000 as Range<UInt32> {
             fixture.store.removeLegacyTag(tag &* 2_654_435_761, through: StoreFixture.stamp(100).clock)

@@ -97,7 +97,7 @@ private struct WheelRun {
             // Usually advance a little, but sometimes by hours, weeks or more than a year.
             let bits = [0, 3, 6, 7, 12, 18, 24, 29].randomElement(using: &random) ?? 0
             now &+= UInt32.random(in: 0...1 << bits, using: &random)
-            // Collect the due entries a few at a time and change entries in between, as the store does.
+            // Collect the due entries in small batches, as the store does. Replace an entry between the batches.
             for _ in 0..<2 {
                 let (due, isPaused) = collect(budget: Int.random(in: 0..<20, using: &random))
                 if let problem = remove(due) { return problem }

@@ -119,8 +119,8 @@ import PeerCacheTestTraits
         try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
     }
 
-    /// A test that creates a cache in one line keeps no reference to the peer. Loads must still time out, and releasing the cache must free
-    /// everything.
+    /// A test may create a peer and its cache in one expression, and keep only the cache. Loads must still time out. Releasing the cache
+    /// must also free the peer.
     @Test func cachesOutliveTheirPeer() async throws {
         weak var store: ByteStore?
         do {

@@ -40,7 +40,7 @@ import PeerCacheTestTraits
             let third = try await cluster.join()
             #expect(cluster.peers.count == 3 && cluster.peers[2] === third)
             try await expect(caches(cluster), 0..<50, "v")
-            // A stopping peer hands off the values that no other peer may have.
+            // A peer hands off its values when it stops, because it might be the only peer that has them.
             let first = cluster.peers[0]
             try await cluster.stop(first)
             #expect(cluster.peers.count == 2)

@@ -91,7 +91,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// DNS records may appear late, so the peer keeps searching for 40 seconds. If every operation waited for the search, this test would
+    /// DNS records may appear late, so discovery keeps retrying for 40 seconds. If every operation waited for discovery, this test would
     /// take minutes.
     @Test(.realTime) func operationsWaitOnlyOnceForPendingDiscovery() async throws {
         let configuration = testConfiguration {

@@ -12,8 +12,8 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ByteCacheTests {
     private func key(_ id: Int) -> [UInt8] { Array("key \(id)".utf8) }
 
-    /// If the connection closes during validation, the owner may still be healthy and another transaction may have written the key. The
-    /// snapshot must therefore count as invalid.
+    /// The connection closes while a transaction is validating its snapshot. The owner may still be running, so another transaction may
+    /// have written the key. The validation must therefore fail.
     @Test func snapshotIsInvalidIfTheConnectionClosesDuringValidation() async throws {
         try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(30)) }) { peer in
             _ = peer.cache("c", key: String.self, value: String.self)

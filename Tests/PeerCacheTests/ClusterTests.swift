@@ -119,7 +119,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Even a small peer needs buffers for a few dozen concurrent callers, so they cannot be limited to an eighth of its memory.
+    /// Even a peer with little memory must be able to buffer the requests of a few dozen concurrent callers. An eighth of its memory would
+    /// not be enough for those buffers.
     @Test func minimumMemoryHandlesOrdinaryTraffic() async throws {
         try await withCluster(of: 2, configure: { ($0.memory, $0.requestTimeout) = (.megabytes(2), .seconds(30)) }) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }

@@ -14,8 +14,8 @@ protocol TierFixture {
 
 extension TierFixture {
     /// Runs `body` with a new cluster that is connected to the tier.
-    /// - Parameter timeout: The tier's timeout. The default is long enough for a busy machine. Tests that need it to expire pass a shorter
-    ///   one.
+    /// - Parameter timeout: The tier's timeout. The default is long enough for a busy machine. Pass a shorter timeout if the test needs a
+    ///   request to time out.
     func withPeers(
         _ count: Int, timeout: Duration = .seconds(5), memory: Int = 16, options: CacheOptions = .init(nearFor: .zero),
         hasLoader: Bool = true,

@@ -99,8 +99,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// These records come from the last release, which identified a Redis server by its `run_id` alone. Peers of that release must also be
-    /// able to read new records.
+    /// The records in this test were written by the previous release, which identified a Redis server only by its `run_id`. The current
+    /// code must be able to read them. It must also write records that the previous release can read.
     @Test func recordsAreCompatibleWithTheLastRelease() async throws {
         let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a", names = TierKeyFormat(cluster: "test", cache: "c")
         let watermark =

@@ -18,16 +18,17 @@ final class MemoryStore: KeyStore {
     let reads = Atomic(0)
     /// Reading or setting this key throws ``Failure``.
     private static let broken = Array("broken".utf8)
-    /// Locking this key and validating it each take 50 ms.
+    /// Locking this key takes 50 ms, and so does validating it.
     private static let contended = Array("contended".utf8)
-    /// Simulates an owner with a lower value size limit than the port's peer. A change to a larger value fails.
+    /// The owner's size limit for values. A change that stores a larger value fails. Tests lower this limit to simulate an owner that is
+    /// stricter than the peer with the Redis port.
     let valueBytesMax = Atomic(Int.max)
     let cursorEnd = 100
     let hasLoader = false
     /// Whether the store answers synchronously, as it would if the local peer owned the keys.
     let isOwner: Bool
 
-    /// Set this to false to simulate an owner that runs a version without key locks.
+    /// Set this to false to simulate an owner whose PeerCache version does not support key locks.
     let supportsLocks: Bool
 
     init(isOwner: Bool = true, supportsLocks: Bool = true, isStrict: Bool = false) {

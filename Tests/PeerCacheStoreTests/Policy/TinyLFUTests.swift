@@ -28,8 +28,8 @@ import PeerCacheTestTraits
         #expect(cache.main.back == handles[0] && cache.window.front == handles[999])
     }
 
-    /// The only remaining entry costs more than the main queue may hold. It must still not be evicted, because it is the entry that is
-    /// being replaced.
+    /// The only remaining entry is too large for the main queue. The policy must not evict it, because it is the entry that is being
+    /// replaced.
     @Test func noVictimIfOnlySparedEntryRemains() {
         let (cache, handles) = full(100, uses: 0)
         cache.entries.all[Int(handles[0])].cost = 100
@@ -39,7 +39,8 @@ import PeerCacheTestTraits
         #expect(cache.main.count == 1 && cache.window.count == 0)
     }
 
-    /// Entries that were read survive a scan of nine times the capacity. Entries that are still read occasionally survive any scan.
+    /// Most entries that were read earlier survive a scan of nine times as many keys as the cache holds. An entry survives a scan of any
+    /// length if it is read occasionally during the scan.
     @Test func scanDoesNotFlushMainQueue() {
         let (cache, handles) = full(1000, uses: 2)
         for number in 0..<9000 { _ = replace(1000 + number, in: cache) }

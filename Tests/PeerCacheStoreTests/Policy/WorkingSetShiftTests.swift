@@ -30,7 +30,7 @@ import PeerCacheTestTraits
         return keys.count(where: misses)
     }
 
-    /// The old keys fill the store and were read often. Then only new keys are read, which fit into about half of it.
+    /// The test first fills the store with keys that it reads often. It then reads only new keys, which need about half of the store.
     @Test(arguments: [1, 2] as [UInt64], [false, true])
     func tinyLFUNeedsAtMostTwiceTheLoadsOfLRU(seed: UInt64, readsInPasses: Bool) throws {
         var random = SeededRandom(seed: seed)

@@ -214,7 +214,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Concurrent readers must never see a partially replaced value, or an older value after a newer one.
+    /// Concurrent readers must never see a partially replaced value. After a reader has seen one value, it must never see an older one.
     @Test(.realTime) func concurrentReadersSeeConsistentValues() async throws {
         let peer = try CachePeer.alone(), source = Source()
         let value = peer.everywhere("pairs", initially: [0, 0], refreshEvery: .seconds(60)) {

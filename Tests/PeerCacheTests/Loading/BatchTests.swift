@@ -41,7 +41,7 @@ import PeerCacheTestTraits
             let values = try await caches[0].getMany(0..<200)
             #expect(values.count == 100 && values.allSatisfy { $0.value == "row \($0.key)" })
             #expect(database.queries.flatMap { $0 }.sorted() == Array(0..<200), "each key is loaded once")
-            // There are two queries unless the machine stalled during the call.
+            // Normally there are two queries, one per owner. A busy machine may split the keys into more queries.
             #expect(database.queries.count <= 6, "\(database.queries.map(\.count))")
             let before = database.queries.count
             #expect(try await caches[1].getMany(0..<200).count == 100)

@@ -56,7 +56,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If readers waited for the update lock, they would keep the key's update queue alive.
+    /// A read must not wait for the key's update lock. Otherwise, a steady stream of reads would keep the key's update queue from being
+    /// freed.
     @Test func readersDoNotQueueWithUpdates() async throws {
         try await withTestCluster(2) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }

@@ -70,8 +70,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// In a cache with a tier but no loader, a read can join the load that a `getOrLoad` has started. If the `getOrLoad` is cancelled, the
-    /// read must not report a miss. The key may have been written or moved to another peer in the meantime.
+    /// In a cache with a tier but no loader, a read can join a load that `getOrLoad` has started. If that `getOrLoad` call is cancelled,
+    /// the read must not simply report a miss. While the read was waiting, the key may have been written or may have moved to another peer.
     @Test(arguments: [true, false]) func readThatSharesACancelledGetOrLoadDoesNotMiss(isOwner: Bool) async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             let cache = try #require(fixture.caches.first { $0.untyped.replicator.isServing($0.untyped.hash(1.keyBytes)) == isOwner })
@@ -193,7 +193,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A hung caller blocks the other callers for half of `loadTimeout`.
+    /// If one caller's closure hangs, the other callers wait for half of `loadTimeout`. One of them then runs its own closure.
     @Test func secondCallerLoadsIfTheFirstIsSlow() async throws {
         try await LoadingFixture.with(.fast, hasLoader: false, { $0.loadTimeout = .seconds(4) }) { fixture in
             let slow = Gate(), fast = Gate()

@@ -119,7 +119,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The cache has no loader, and no `getOrLoad` call in the loop finds a value.
+    /// The cache has no loader. Each `getOrLoad` call in the loop misses and runs its closure.
     @Test func getOrLoadCountsLoadsAsMisses() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("pages", key: Int.self, value: String.self) }

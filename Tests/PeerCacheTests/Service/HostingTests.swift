@@ -110,7 +110,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// When a deploy changes a cache's types, peers that only host the cache adopt the new types.
+    /// A deploy changes a cache's key or value type. A peer that stores the cache without having registered it must adopt the new types.
     @Test func hostingPeerAdoptsNewTypes() async throws {
         try await withCluster(of: 1) { peers in
             for _ in 0..<2 {

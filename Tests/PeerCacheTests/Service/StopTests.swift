@@ -11,8 +11,8 @@ import PeerCacheTestTraits
 
 /// Stopping a peer ends all operations that are waiting on it.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct StopTests {
-    /// A stopped peer no longer enforces deadlines. If a loader ignores cancellation, the peer must therefore fail the waiting reads when
-    /// it stops.
+    /// A stopped peer no longer enforces deadlines, so reads could wait forever for a loader that ignores cancellation. The peer must fail
+    /// those reads when it stops.
     @Test func stopFailsWaitersOfALoaderThatIgnoresCancellation() async throws {
         let stuck = Lock<CheckedContinuation<Void, Never>?>(nil)
         let peer = try CachePeer(configuration: testConfiguration())
@@ -171,7 +171,8 @@ import PeerCacheTestTraits
         #expect(peer.address == nil)
     }
 
-    /// A member that was declared dead may come back, so it counts as a possible successor. So does a newly joined member.
+    /// A successor is a member that could take over the leaving peer's slots. A newly joined member is a possible successor. So is a member
+    /// that was declared dead, because it may come back.
     @Test func leavingPeerDetectsPossibleSuccessors() {
         let me = PeerID(high: 0, low: 1), other = PeerID(high: 0, low: 2), new = PeerID(high: 0, low: 3)
         func mayHaveSuccessor(_ statuses: [PeerID: MemberStatus]) -> Bool {

@@ -57,7 +57,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A replicated write must be sent even though its caller no longer waits for the response. Other requests are not sent.
+    /// A cancelled task sends its request only if `mustSend` is set. Replicated writes need this option, because they must be sent even if
+    /// the caller no longer waits for the response.
     @Test(arguments: [true, false]) func cancelledTaskSendsOnlyWithMustSend(mustSend: Bool) async throws {
         try await withUnresponsivePeer { connection, peer in
             let task = Task {

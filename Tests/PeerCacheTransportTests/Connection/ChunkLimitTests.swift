@@ -58,7 +58,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A `getMany` carries its keys in the value field, but the limit applies only to application values.
+    /// A `getMany` request carries its keys in the value field. `valueBytesMax` must not limit those keys, because it is meant for cached
+    /// values.
     @Test func valueLimitDoesNotApplyToGetManyKeys() async throws {
         try await TransportFixture.run(limits: { $0.valueBytesMax = 1000 }) { bench in
             let requests = [RequestKind.getMany, .set].enumerated().map { index, kind in
@@ -81,7 +82,7 @@ import PeerCacheTestTraits
                 _ = peer.write(introduction + first)
                 return UncheckedBox(peer)
             }
-            // The second value is rejected until the first assembly times out.
+            // The first value is never completed. The transport rejects the second value until the first value times out.
             let second = SampleFrame.bytes(of: [announcement(2, bytes: 2), chunk(2, count: 2)])
             #expect(try await eventually { peer.value.write(second) && bench.handler.requests > 0 })
         }

@@ -53,7 +53,8 @@ import PeerCacheTestTraits
         #expect(run(each: 2_000_000, delay: 5_000_000, tails: true).share > 0.8)
     }
 
-    /// Either end can be busy occasionally, which must not leave the link idle.
+    /// Some acknowledgements are late because one of the peers is busy. The window must not shrink to one chunk, because the link would
+    /// then sit idle.
     @Test func occasionalDelaysKeepWindowAboveOne() {
         var window = ChunkWindow(), now: Int64 = 0, single = 0
         for index in 0..<2_000 {
@@ -85,7 +86,7 @@ import PeerCacheTestTraits
         #expect(window.waitingSince ?? 5_000 >= 5_000)
     }
 
-    /// When the latency increases, it eventually becomes the new baseline.
+    /// If the latency increases permanently, the window eventually uses the higher latency as its baseline.
     @Test func baselineAdaptsToHigherLatency() {
         var window = ChunkWindow(), now: Int64 = 0, sizes: [Int] = []
         for (count, time) in [(10, 100_000), (2_000, 1_000_000)] as [(Int, Int64)] {
@@ -155,7 +156,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A write must not wait behind all the responses to reads.
+    /// A write request must not have to wait until all queued read responses have been sent.
     @Test func requestAndResponseChunksAlternate() async throws {
         try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))

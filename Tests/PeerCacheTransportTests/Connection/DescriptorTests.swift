@@ -31,8 +31,8 @@ import PeerCacheTestTraits
         return before
     }
 
-    /// This test uses up all file descriptors. Dispatch periodically opens files to monitor its threads, and terminates the process if it
-    /// cannot. Therefore run the test alone, with `PEERCACHE_NO_FILES=1 Tests/run --filter acceptingPauses`.
+    /// This test uses up all file descriptors. That can crash the process, because Dispatch periodically opens files to monitor its threads
+    /// and treats a failure as fatal. Run the test alone, with `PEERCACHE_NO_FILES=1 Tests/run --filter acceptingPauses`.
     @Test(.enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_NO_FILES"] != nil, "this test can terminate the test process"))
     func acceptingPausesWhenDescriptorsRunOut() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), lines = Recorder<String>()

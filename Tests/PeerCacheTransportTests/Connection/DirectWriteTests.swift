@@ -10,7 +10,7 @@ import PeerCacheTestTraits
 
 /// Tests requests that are written directly from the calling thread.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct DirectWriteTests {
-    /// Sends a `set` with a value of the given size, and makes the peer respond without reading it.
+    /// Sends a `set` request with a value of the given size. The peer responds without reading the request.
     private func call(_ connection: PeerConnection, bytes: Int, answeredBy peer: UncheckedBox<RawPeer>, number: UInt8 = 0) async throws {
         let answer = Recorder<PeerConnection.CallResult>(), value = [UInt8](repeating: number, count: bytes)
         var sent: UInt64 = 0
@@ -77,7 +77,7 @@ import PeerCacheTestTraits
         return !hasArrived || hasAnswer.wait(timeout: .now() + 20) == .timedOut || waited.all.contains(true)
     }
 
-    /// The peer responds without reading, until the socket buffer fills up in the middle of a request.
+    /// The peer responds to requests without reading them. The socket buffer eventually fills up, so one request is only partly written.
     @Test func partialDirectWriteIsCompletedLater() async throws {
         try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 2), windowBytes: 65_536), box = UncheckedBox(peer)

@@ -48,8 +48,8 @@ import PeerCacheTestTraits
 
     // MARK: Confidentiality
 
-    /// Covers every write path: the hello, complete and partial direct writes, gossip, chunks and the goodbye. The frames must also be
-    /// numbered in order, because otherwise they could not be decrypted.
+    /// Covers every way of writing to the socket: the hello, direct writes (both complete and partial), gossip, chunks and the goodbye. The
+    /// test also shows that frames are sent in the order of their numbers, because the peer could not decrypt them otherwise.
     @Test func allOutboundTrafficIsEncrypted() async throws {
         try await run { bench in
             let peer = try #require(try await peer(bench, windowBytes: 65_536)), connection = try await bench.connection(to: id)
@@ -113,7 +113,8 @@ import PeerCacheTestTraits
     @Test func keysAreReleasedWhenConnectionCloses() async throws {
         try await run { bench in
             var peer = try await peer(bench)
-            // Assigned separately, because Swift 6.2 has no `weak let` and later versions warn about a variable that is never mutated.
+            // The assignment is a separate statement to avoid a "never mutated" warning in newer compilers. `weak let` would avoid the
+            // warning too, but Swift 6.2 does not support it.
             weak var sealer: FrameSealer?
             sealer = try await bench.connection(to: id).sealer
             #expect(peer != nil && sealer != nil)

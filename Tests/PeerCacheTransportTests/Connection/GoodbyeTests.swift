@@ -44,14 +44,14 @@ import PeerCacheTestTraits
         }
         #expect(try await eventually { bench.transport.counts.framesRefused >= 1 })
         try await Task.sleep(for: .milliseconds(700))
-        // The delays between five connections add up to 15 s.
+        // The test waits less than a second. With backoff, it takes 15 s to make five connections.
         #expect(accepted.withLock { $0 } <= 5)
         listener.value.stop()
         await bench.stop()
         try await serving
     }
 
-    /// A peer that does not read must not delay failing the requests or releasing the descriptor.
+    /// Closing a connection must fail its requests and release its file descriptor promptly, even if the peer is not reading.
     @Test(arguments: [Goodbye.replaced, .idle]) func closeCompletesEvenIfPeerDoesNotRead(goodbye: Goodbye) async throws {
         let limits: (inout ConnectionLimits) -> Void = {
             $0.writeTimeout = .seconds(1000)

@@ -53,7 +53,7 @@ import PeerCacheTestTraits
     @Test func smallItemsAreAcceptedWhenLargeBudgetIsFull() async throws {
         try await TransportFixture.run(limits: { ($0.largeBytesMax, $0.writeTimeout) = (4 << 20, .seconds(1000)) }) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
-            // Post values until one is rejected, because some data may already have been sent.
+            // Post values until one is rejected. The number that fits varies, because the socket may already have taken some of the data.
             var isFull = false
             for _ in 0..<12 where !isFull {
                 isFull = !connection.post(large: ByteBuffer(repeating: 1, count: 1 << 20)) { id, frames in

@@ -74,7 +74,7 @@ import PeerCacheTestTraits
             for member in 0..<10 { #expect(admission.allowsKeyAgreement(with: "198.51.100.\(member)", nowNanoseconds: now)) }
             now += second / 10
         }
-        // Without contention, one address may use almost the whole budget.
+        // If no other address is connecting, one address may use almost the whole budget of key agreements.
         let alone = HandshakeAdmission()
         let granted = (0..<20).reduce(0) { sum, step in
             sum + (0..<100).count { _ in alone.allowsKeyAgreement(with: "192.0.2.1", nowNanoseconds: second + Int64(step) * second / 10) }

@@ -11,8 +11,8 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct HostilePeerTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF0, low: UInt64(number)) }
 
-    /// Each client sends its handshake and immediately resets the connection. Writing the answer then fails while the transport is still
-    /// reading the client's data. Such a connection must not remain registered as established.
+    /// Each client sends its handshake and immediately resets the connection. The transport then fails to write its handshake answer, but
+    /// it still reads the rest of the client's data. The connection must not remain registered as established.
     @Test func resetDuringHandshakeLeavesNoConnection() async throws {
         try await TransportFixture.run { bench in
             let introductions = try (1...300).map { try bench.introduction(of: id($0)) }, port = bench.port

@@ -17,7 +17,7 @@ final class RawPeer {
     /// The raw bytes received after the handshake. They are recorded only on encrypted connections.
     private(set) var recorded: [UInt8] = []
 
-    /// Runs blocking work on a new thread, because parallel tests would wait for each other on a shared one.
+    /// Runs blocking work on a new thread. With a shared thread, parallel tests would have to wait for each other.
     static func blocking<Success: Sendable>(_ body: @escaping @Sendable () throws -> Success) async throws -> Success {
         try await withCheckedThrowingContinuation { continuation in
             Thread.detachNewThread { continuation.resume(with: Result { try body() }) }
@@ -65,8 +65,8 @@ final class RawPeer {
         }
     }
 
-    /// Returns all bytes that a dialer sends: the handshake's hello and finish messages, followed by the hello frame. They can be sent at
-    /// once because, without a secret, the finish message does not depend on the listener's answer.
+    /// Returns all bytes that a dialer sends to open a connection: the hello message, the finish message and the hello frame. A test can
+    /// send them all at once if no secret is configured, because the finish message then does not depend on the listener's answer.
     static func introduction(
         of id: PeerID, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint, hlc: UInt64 = 0
     ) -> [UInt8] {

@@ -7,7 +7,7 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 
-/// Runs one transport on a loopback port for a test, insecure by default and with no cache behind it.
+/// Runs one transport on a loopback port for a test. The transport has no cache, and by default it does not authenticate peers.
 final class TransportFixture: Sendable {
     static let id = PeerID(high: 0xE0, low: 0xE1)
     let transport: PeerTransport
@@ -123,7 +123,7 @@ final class RequestCounter: PeerRequestHandler {
     func closed(_ connection: PeerConnection) { state.withLock { $0.closed += 1 } }
 }
 
-/// Polls until the condition holds, and returns `false` if it still does not after 20 s.
+/// Polls until the condition is true. Returns `false` if the condition is still false after 20 s.
 func eventually(_ condition: () -> Bool) async throws -> Bool {
     let deadline = ContinuousClock.now + .seconds(20)
     while ContinuousClock.now < deadline {

@@ -30,7 +30,7 @@ import PeerCacheTestTraits
         try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             #expect(await call(connection) == .failure(.timedOut))
-            // If they did not fail immediately, each of these calls would take a second.
+            // These calls must fail immediately. Otherwise, each call would wait one second for the timeout.
             let start = ContinuousClock.now
             for _ in 0..<100 { #expect(await call(connection) == .failure(.timedOut)) }
             #expect(ContinuousClock.now - start < .seconds(20))

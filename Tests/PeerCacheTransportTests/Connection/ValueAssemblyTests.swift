@@ -41,7 +41,7 @@ private final class Bench {
     }
     private let response = ValueAssembly.Header.response(PeerResponse(status: .ok))
 
-    /// The frame that carried the header is gone by the time the value is complete.
+    /// A stored request must copy its fields, because their frame is freed before the last chunk of the value arrives.
     @Test func storedRequestCopiesItsFields() {
         var stored: StoredRequest?
         let frame = UnsafeMutableRawBufferPointer.allocate(byteCount: 4, alignment: 1)
@@ -134,7 +134,8 @@ private final class Bench {
         }
     }
 
-    /// A cancellation drops a caller's partly received request. It does not drop a replicated write or a response that has the same ID.
+    /// A cancellation drops the partly received request with the same ID, unless that request is a replicated write. It never drops a
+    /// response.
     @Test func cancelKeepsReplicatedWritesAndResponses() throws {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request(.apply), bytes: 1) && assembly.begin(2, response, bytes: 1))
@@ -146,7 +147,7 @@ private final class Bench {
         #expect(try assembly.add([9], 4) != nil)
     }
 
-    /// The timeout starts at the announcement, and is not extended by chunks that trickle in.
+    /// The timeout starts when the value is announced. Receiving a chunk does not extend it.
     @Test func tricklingChunksDoNotExtendTimeout() throws {
         let assembly = Bench(limits)
         let timeout = limits.assemblyTimeout.nanosecondsSaturating

@@ -69,7 +69,8 @@ import PeerCacheTestTraits
         #expect(opened([frames[1], frames[0]]) == -1, "two frames are reordered")
         #expect(opened([own]) == -1, "a frame is reflected to its sender")
         for bit in 0..<frames[0].count * 8 {
-            // If the bit is in the length, the splitter may wait for more bytes. In either case, no frame is returned.
+            // If the flipped bit is in the length field, the splitter may wait for more bytes instead of failing. Either way, it returns no
+            // frame.
             let count = opened([frames[0].flipping(bit: bit)])
             #expect(count == -1, "bit \(bit)")
         }

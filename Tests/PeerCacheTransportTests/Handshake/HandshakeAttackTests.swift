@@ -11,8 +11,8 @@ import PeerCacheTestTraits
     static let rounds = 100_000
     #endif
 
-    /// The transport decodes frames only after `handle(finish:)` has succeeded. `decoderCalls` therefore counts the successful calls to
-    /// that method, and must stay zero.
+    /// The transport starts decoding frames only after `handle(finish:)` has succeeded. The test counts each success of that method as a
+    /// call to the decoder, and expects none.
     @Test(arguments: [UInt64(1)])
     func randomOrTruncatedHandshakesNeverReachDecoder(seed: UInt64) {
         var random = SeededRandom(seed: seed)
@@ -20,7 +20,7 @@ import PeerCacheTestTraits
         let valid = Fixture.dialer(seed: 3).hello
         for round in 0..<Self.rounds {
             var dialer = Fixture.dialer(seed: 4), listener = Fixture.listener(seed: 5)
-            // One round in 32 uses a valid hello, so that the finish is tested too. The other rounds use a damaged one.
+            // One round in 32 uses a valid hello, so that the test also reaches the finish message. The other rounds use a damaged hello.
             let hello = round % 32 == 0 ? valid : Self.damaged(valid, &random)
             if let answer = listener.answer(to: hello) {
                 answers += 1
@@ -40,7 +40,8 @@ import PeerCacheTestTraits
         (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     }
 
-    /// Returns random bytes, or `good` truncated, extended or corrupted from some offset on. The result never equals `good`.
+    /// Returns an invalid message. The result is either random bytes or a copy of `good` that is truncated, extended or partly overwritten.
+    /// It never equals `good`.
     private static func damaged(_ good: [UInt8], _ random: inout SeededRandom) -> [UInt8] {
         let cut = Int(random.next() % UInt64(max(1, good.count)))
         switch random.next() % 4 {
@@ -109,7 +110,8 @@ import PeerCacheTestTraits
         #expect(both.failedOnBothSides)
     }
 
-    /// The points of order 1, 2, 4 and 8, and their encodings above the prime, as listed in cr.yp.to/ecdh.html. See RFC 7748 §6.1.
+    /// The Curve25519 points of order 1, 2, 4 and 8, as listed in cr.yp.to/ecdh.html. The list includes non-canonical encodings, which are
+    /// not reduced modulo the field's prime. See RFC 7748 §6.1.
     static let lowOrderPoints: [[UInt8]] = {
         let eight: [UInt8] = [
             0xE0, 0xEB, 0x7A, 0x7C, 0x3B, 0x41, 0xB8, 0xAE, 0x16, 0x56, 0xE3, 0xFA, 0xF1, 0x9F, 0xC4, 0x6A, 0xDA, 0x09, 0x8D, 0xEB, 0x9C,
@@ -155,7 +157,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A clone of this process has the same ID at another address. Both sides accept that ID only after authenticating it.
+    /// A peer can receive its own ID in a handshake, because a clone of its process may run at another address. Both the dialer and the
+    /// listener must authenticate that ID like any other.
     @Test func ownIDIsAuthenticatedLikeAnyOther() {
         let own = Fixture.configuration(Fixture.dialerID)
         let duplicate = Exchange(Fixture.dialer(), Fixture.listener(own))

@@ -8,7 +8,7 @@ enum Fixture {
     static let dialerID = PeerID(high: 0xD1, low: 0xD2), listenerID = PeerID(high: 0xE1, low: 0xE2)
     static let oldSecret = secret("an old secret of 32 random bytes"), newSecret = secret("a new secret with 32 random bytes")
 
-    /// A cipher that only later versions know.
+    /// Stands for a cipher that a future version might add.
     static let later = FrameCiphers(rawValue: 2)
 
     static func secret(_ text: String) -> ClusterSecret {

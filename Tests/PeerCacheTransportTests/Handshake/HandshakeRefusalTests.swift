@@ -44,7 +44,7 @@ import PeerCacheTestTraits
         let secret = Fixture.configuration(Fixture.dialerID), open = Fixture.configuration(Fixture.listenerID, .insecure)
         let dialsOpen = Exchange(Fixture.dialer(secret), Fixture.listener(open))
         #expect(dialsOpen.failedOnBothSides && dialsOpen.refusal == .secret)
-        // This holds even if an attacker on the network rewrites the key IDs, the cluster tags and the ciphers.
+        // The handshake still fails if an attacker on the network rewrites the key IDs, the cluster tags and the ciphers.
         let secretIDs = Array(Fixture.dialer(secret).hello[16..<32])
         let openIDs = Array(Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)).hello[16..<32])
         let downgraded = Exchange(

@@ -28,7 +28,7 @@ import PeerCacheTestTraits
         await listener.stop()
     }
 
-    /// A new peer whose clock is ahead must restart with the time of the established peer.
+    /// If a new peer's clock is ahead, the new peer must restart and adopt the established peer's time.
     @Test(arguments: [true, false]) func newPeerDoesNotMoveEstablishedClock(isDialledByTheOneAhead: Bool) async throws {
         let running = ClusterClock(ageMilliseconds: 3_600_000), wrong = ClusterClock(wall: Self.ahead)
         let listener = try await TransportFixture(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? running : wrong)
@@ -68,8 +68,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The clocks agreed when the peers connected, so one host must have been suspended in the meantime. The next handshake determines
-    /// which clock is wrong.
+    /// The clocks agreed when the peers connected. If a later frame is far ahead, one of the hosts must have been suspended. The transport
+    /// closes the connection, so that the next handshake can determine which clock is wrong.
     @Test func frameTooFarAheadClosesConnection() async throws {
         try await run { bench in
             let ahead = (ClusterClock.wallMilliseconds + Self.aheadMilliseconds) << 16

@@ -71,7 +71,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// This happens if discovery returns the application's port. The HTTP response may be shorter than a handshake answer.
+    /// A peer dials a web server if discovery returns the application's port. The peer must recognize the HTTP response even if that
+    /// response is shorter than a handshake answer.
     @Test(arguments: [0, 200]) func webServerIsReportedAsForeignHTTP(bodyBytes: Int) async throws {
         let listener = UncheckedBox(try RawListener())
         try await dialling(listener.value) { bench in

@@ -6,7 +6,8 @@ import WireSamples
 import PeerCacheTestTraits
 
 @Suite(.realTime, .timeLimit(.minutes(1))) struct EventFloodTests {
-    /// A peer that was declared dead must clear its store, so a flood of other events must not displace `selfRefuted`.
+    /// The `selfRefuted` event tells a peer that it was declared dead and must clear its store. That event must be delivered even during a
+    /// flood of other events.
     @Test func noEventIsLost() async throws {
         try await TransportFixture.run { bench in
             let (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 1))

@@ -4,7 +4,8 @@ import PeerCacheTransport
 import Testing
 import PeerCacheTestTraits
 
-/// Tests a cluster's first pods, which start before DNS lists them while name servers keep serving cached negative responses.
+/// Tests the first deploy of a cluster. The pods start before DNS lists them. Even after the pods are listed, name servers may keep
+/// returning a cached "no such name" response.
 @Suite(.realTime, .timeLimit(.minutes(1))) struct FirstDeployTests {
     @Test func peersDoNotStartAloneBeforeDNSListsThem() async throws {
         let listed = Lock<[PeerAddress]>([])
@@ -32,7 +33,7 @@ import PeerCacheTestTraits
                 bench.transport.bootstrapStatus == nil && bench.transport.view?.members.count == 1
             }
             #expect(try await eventually { peers.allSatisfy { $0.transport.bootstrapStatus == .unlisted } })
-            // Simulate a cached response from when only the first peer was listed.
+            // Simulate an outdated DNS response that lists only the first peer.
             listed.withLock { $0 = [peers[0].address] }
             var islands = 0
             #expect(

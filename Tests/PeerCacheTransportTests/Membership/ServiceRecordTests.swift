@@ -80,7 +80,7 @@ import PeerCacheTestTraits
         #expect(refused?.isNameUnknown == false)
     }
 
-    /// If even one name may exist, other peers may exist too.
+    /// If one lookup fails for a reason other than an unknown name, that name might exist and might lead to other peers.
     @Test func isNameUnknownOnlyIfAllNamesAreUnknown() async throws {
         func failure(_ failing: Set<String>) async -> AddressResolutionError? {
             await #expect(throws: AddressResolutionError.self) {

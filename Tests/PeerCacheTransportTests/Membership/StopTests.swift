@@ -9,14 +9,14 @@ import WireSamples
 import PeerCacheTestTraits
 
 @Suite(.realTime, .timeLimit(.minutes(1))) struct TransportStopTests {
-    /// A stopping peer must announce that it has left before it closes its connections, even if the membership's event loop is busy.
-    /// Otherwise, the other peers would see a crash.
+    /// A stopping peer must announce its departure before it closes its connections. Otherwise, the other peers would conclude that it had
+    /// crashed. The order must hold even if the event loop that runs the membership protocol is busy.
     @Test func stopAnnouncesLeftBeforeClosingConnections() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 4), id = PeerID(high: 0xF0, low: 1)
         let bench = try await TransportFixture {
             $0.group = group
         } onEvent: { event in
-            // The delay only forces the ordering under test.
+            // Keep the membership protocol's event loop busy while the peer stops.
             if case .joined = event { usleep(500_000) }
         }
         let (peer, _) = try await bench.peer(id)

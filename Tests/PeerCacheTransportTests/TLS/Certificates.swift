@@ -7,7 +7,8 @@ final class Certificates {
     struct Failed: Error { let command: [String] }
     static let isPossible = FileManager.default.isExecutableFile(atPath: program)
     private static let program = "/usr/bin/openssl"
-    /// Serializes the processes. If two start at once, one can inherit the descriptor with which Foundation detects the other's exit.
+    /// Ensures that only one `openssl` process runs at a time. Foundation uses a file descriptor to detect that a child process has exited.
+    /// A second process that starts at the same time could inherit that descriptor and keep it open.
     private static let lock = Lock(())
 
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")

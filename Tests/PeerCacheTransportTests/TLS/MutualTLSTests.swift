@@ -39,7 +39,8 @@ import PeerCacheTestTraits
         try await relay.stop()
     }
 
-    /// Sends a value. With a small value, this also checks that TLS disables the direct write from the calling thread.
+    /// Sends a value. Without TLS, the calling thread may write a small value directly to the socket. Sending a small value therefore also
+    /// checks that TLS disables direct writes.
     private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> PeerResponse? {
         let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000, isLarge = value.count > WireLimits.chunkBytes
         let answer = await connection.call(deadlineNanoseconds: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
@@ -72,7 +73,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The membership protocol must see a killed process, not an unresponsive one.
+    /// The relay closes the connections, as if a process had been killed. The transport must report a closed connection to the membership
+    /// protocol, not an unresponsive peer.
     @Test func closeWithoutGoodbyeIsReportedAsClosed() async throws {
         let one = try tls(certificates.make("one")), other = try tls(certificates.make("other"))
         try await connect({ $0.tls = one }, to: { $0.tls = other }) { dialer, listener, relay in

@@ -38,9 +38,9 @@ private let binaryLogarithms: [UInt64] = (0..<256).map { index in
 extension SeededRandom {
     /// Returns an exponentially distributed value without using floating point.
     ///
-    /// The negative logarithm of a uniform random number is exponentially distributed. This method approximates the logarithm from the
-    /// position of the number's leading one bit and the next eight bits. That gives 256 distinct results per power of two, which is finer
-    /// than any protocol rule can distinguish.
+    /// The negative logarithm of a uniform random number is exponentially distributed. To approximate the logarithm, this method uses the
+    /// position of the number's highest set bit and the eight bits that follow. That gives 256 distinct results per power of two. No
+    /// protocol rule is sensitive to smaller differences.
     package mutating func exponential(mean: Int64) -> Int64 {
         if mean <= 0 { return 0 }
         let bits = next() | 1

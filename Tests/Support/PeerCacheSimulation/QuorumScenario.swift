@@ -31,7 +31,7 @@ package struct QuorumScenario: Sendable {
         case noWriteBack, lateWriteBack
         /// A loaded value is stamped when the load ends instead of when it starts.
         case leaseAtEnd
-        /// The caller counts responses towards its quorum even if the voters sent them under a different placement.
+        /// The caller counts responses towards its quorum even if they belong to an earlier attempt or an earlier placement.
         case acksSurviveRestart
         /// A write counts a voter towards its quorum even though the voter could not keep the value.
         case countsForgottenAcks
@@ -51,16 +51,17 @@ package struct QuorumScenario: Sendable {
         case votesAtOnce
         /// A new voter copies data from only one of the former voters.
         case syncFromOne
-        /// A new voter starts voting as soon as enough of the slot's current voters have the same placement.
+        /// A new voter starts voting as soon as enough of the slot's current voters agree with it about the placement.
         case placementCheckOnly
-        /// A former voter responds to a seal (a new voter's request to take over) but does not record that the new voter may now vote.
+        /// A former voter responds to a seal (a new voter's request to take over). However, it does not record the seal, so it forgets that
+        /// the new voter may now be voting.
         case openListsKept
         /// A new voter seals only a majority of the former voters, which is not always enough. It can then miss a write that is stored only
         /// on the unsealed voters.
         case sealQuorumIsMajority
-        /// Two placements with the same members are treated as identical.
+        /// Two placements count as the same placement if they have the same members, even if the membership changed in between.
         case idWithoutHistory
-        /// A peer that was assigned to a slot but never voted on it responds to seals as if it had voted.
+        /// A peer was assigned to a slot but never started voting on it. The peer still responds to seals as if it had been a voter.
         case nonVotersSpeak
         /// A peer that releases a slot does not remember which voters took it over.
         case forgetsSuccessors

@@ -32,8 +32,9 @@ package struct RegisterHistory: Sendable {
         var value: Int?
     }
 
-    /// Whether some sequential order of the events explains every hit. In that order, each event must take effect between its start and end
-    /// times. A history of more than 63 events cannot be checked and always fails.
+    /// Whether the events can be put in a sequential order in which every hit returns the value of the latest write. Each event must take
+    /// effect between its start and end times. A history of more than 63 events cannot be checked, so the result is always false for such a
+    /// history.
     package var isLinearizable: Bool {
         guard events.count < 64 else { return false }
         let completed = events.indices.reduce(UInt64(0)) { events[$1].end < .max ? $0 | 1 << UInt64($1) : $0 }
@@ -45,7 +46,7 @@ package struct RegisterHistory: Sendable {
             guard seen.insert(state).inserted else { continue }
             steps += 1
             if steps > Self.stepsMax { return false }
-            // An event cannot come next if it started after another remaining event had ended.
+            // Choose the next event from those that remain. An event cannot be next if another remaining event ended before it started.
             var limit = Int64.max
             for index in events.indices where state.done >> UInt64(index) & 1 == 0 { limit = min(limit, events[index].end) }
             for index in events.indices where state.done >> UInt64(index) & 1 == 0 && events[index].start <= limit {

@@ -2,7 +2,8 @@ package import PeerCacheMembership
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// How gossip is transported: entirely over streams, or with probes and gossip sent as datagrams that may be lost.
+/// Selects how gossip travels. With `streams`, all messages use streams. With `messages`, probes and gossip are sent as datagrams, which
+/// may be lost.
 package enum GossipTransport: String, Hashable, Sendable { case streams, messages }
 
 /// The configuration and faults of a ``SimulatedCluster`` run. Together with the seed, it determines the whole run.

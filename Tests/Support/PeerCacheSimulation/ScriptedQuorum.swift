@@ -48,8 +48,8 @@ package struct ScriptedQuorum {
 
     // MARK: Members
 
-    /// Creates a new member table and delivers it immediately to `peers`, or by default to all of its members.
-    /// - Returns: The table's version, which can be passed to `learn` for the other peers.
+    /// Creates a new member table and delivers it immediately to `peers`. If `peers` is nil, every member of the table receives it.
+    /// - Returns: The table's version. Pass it to `learn` to deliver the table to another peer later.
     @discardableResult package mutating func table(_ members: [Int], knownTo peers: [Int]? = nil) -> Int {
         let version = quorum.addTable(members)
         for peer in peers ?? members { learn(version, peer) }
@@ -63,9 +63,9 @@ package struct ScriptedQuorum {
     /// Adds a process with a new ID and an empty store.
     package mutating func addPeer() throws -> Int { try quorum.addPeer() }
 
-    /// Delivers messages and advances time so that `peers` can establish who votes.
-    /// - Parameter droppingSealsFrom: Peers whose seals (requests to take over as a voter) are not delivered. These peers still respond to
-    ///   the seals of other peers.
+    /// Delivers messages and advances time, so that `peers` can finish taking over as voters.
+    /// - Parameter droppingSealsFrom: The seals that these peers send are not delivered. A seal is a request to take over as a voter. These
+    ///   peers still respond to the seals that they receive.
     package mutating func settle(_ peers: [Int], droppingSealsFrom: [Int] = []) {
         for _ in 0..<20 {
             run { $0.operation == nil && $0.isAmong(peers) && !($0.kind == .seal && droppingSealsFrom.contains($0.from)) }
@@ -73,8 +73,8 @@ package struct ScriptedQuorum {
         }
     }
 
-    /// Returns the peers in the order in which the placement prefers them for the test's slot. For any member list, the slot's voters are
-    /// the members that come first in this order.
+    /// Returns the peers ranked by the placement for the test's slot, with the preferred peer first. For any member list, the slot's voters
+    /// are the highest-ranked members.
     package static func order(of count: Int) throws -> [Int] {
         let quorum = try ScriptedQuorum(peers: count).quorum
         var order: [Int] = []

@@ -3,8 +3,8 @@ internal import PeerCacheTestTools
 
 /// Fault injection.
 extension SimulatedCluster {
-    /// A grace period after a fault ends, during which the affected process may still be declared dead without failing the checks. It is
-    /// needed because the other peers may have begun to declare the process dead during the fault.
+    /// The length of the grace period that follows a fault. The checks allow the affected process to be declared dead during this period,
+    /// because the other peers may have started to suspect it during the fault.
     static let excusedAfter: Int64 = 30_000_000_000
 
     /// Injects a fault now, and reverts it later if it has a duration. Returns false if the fault had no target.
@@ -92,10 +92,11 @@ extension SimulatedCluster {
         return true
     }
 
-    /// Whether the cluster is so small that few peers monitor each member. One broken link can then get a live member declared dead.
+    /// Whether the cluster is so small that only a few peers monitor each member. In such a cluster, one broken link can cause a live
+    /// member to be declared dead.
     private var isSmall: Bool { scenario.peers < 5 }
 
-    /// Tells the checks to accept it if the seat's process is declared dead within `duration` plus ``excusedAfter``.
+    /// Allows the seat's process to be declared dead without failing the checks. The exemption lasts for `duration` plus ``excusedAfter``.
     func disturb(_ seat: Int, for duration: Int64) {
         guard seat < disturbedUntil.count else { return }
         disturbedUntil[seat] = max(disturbedUntil[seat], time + duration + Self.excusedAfter)

@@ -108,8 +108,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// Checks that no peer makes up information that only the member itself may announce. This covers the member's incarnation and the
-    /// statuses `leaving` and `left`.
+    /// Checks that no peer invents an announcement on behalf of another member. Only the member itself may raise its incarnation or set its
+    /// status to `leaving` or `left`.
     private func checkProvenance(_ member: Member, at peer: SimulatedPeer) {
         guard let number = numbers[member.record.id] else {
             return recordViolation("peer \(peer.number) knows a member that never started")
@@ -135,8 +135,8 @@ extension SimulatedCluster {
         // The last faults may have started timers. Let those timers fire, and check that no further member is declared dead.
         advance(by: 20_000_000_000)
         if healed != nil, !agrees { recordViolation("views diverged again after converging") }
-        // Wait for pending suspicions to expire. A suspicion lasts up to 18 s if the suspect never hears of it and so cannot refute it. If
-        // the suspecting peer has poor local health, the suspicion lasts up to 8 times as long.
+        // Wait for pending suspicions to expire. A member that never hears that it is suspected cannot refute the suspicion, which then
+        // lasts up to 18 s. It can last 8 times as long if the suspecting peer has poor local health.
         if present.contains(where: { !peers[$0].machine.isQuiescent }) {
             _ = advance(upTo: 150_000_000_000, step: 250_000_000) { cluster in
                 cluster.present.allSatisfy { cluster.peers[$0].machine.isQuiescent }

@@ -112,7 +112,7 @@ extension SimulatedCluster {
         network.schedule(.slow(process: peer.number), at: peer.busyUntil)
     }
 
-    /// Resumes a paused process. Its overdue timer and the input that the kernel buffered are handled in random order.
+    /// Resumes a paused process. A random choice decides whether the process first handles its overdue timer or its buffered input.
     func resume(_ peer: SimulatedPeer) {
         guard peer.isUp, peer.isPaused else { return }
         peer.isPaused = false

@@ -12,8 +12,8 @@ package final class SimulatedCluster {
     let network: SimulatedNetwork
     /// All processes that have ever run, in start order. A process's number is its index here.
     private(set) var peers: [SimulatedPeer] = []
-    /// `numbers` maps each peer ID to the first process that used it. `cloned` holds the IDs that a clone has also used. Neither collection
-    /// is iterated, to keep runs deterministic.
+    /// `numbers` maps each peer ID to the first process that used it. `cloned` holds the IDs that a clone has also used. Do not iterate
+    /// over either collection, because their order is not deterministic.
     var numbers: [PeerID: Int] = [:]
     var cloned: Set<PeerID> = []
     var seats: [PeerAddress: Int] = [:]  // Never iterated, to keep runs deterministic.
@@ -168,7 +168,8 @@ package final class SimulatedCluster {
     package func number(of id: PeerID) -> Int? { numbers[id] }
     package func isPaused(_ number: Int) -> Bool { peers[number].isPaused }
 
-    /// Whether the cluster has converged: all member tables have the same digest, and they assign slots to exactly the running processes.
+    /// Whether the cluster has converged. All member tables must have the same digest. Every table must assign slots to all of the
+    /// ``present`` processes and to no others.
     package var agrees: Bool {
         let present = present
         guard let first = present.first else { return true }

@@ -2,11 +2,11 @@ internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// Simulates instances that share an `Everywhere` value, on virtual time. Instances join, are killed during a reload, and are partitioned
-/// and reconnected.
+/// Simulates instances that share an `Everywhere` value, on virtual time. New instances join, and some instances are killed during a
+/// reload. The network is also partitioned and healed.
 ///
-/// The library's ``EverywhereMachine`` makes all decisions, while membership is a simple exchange of member tables. The seed determines the
-/// whole run.
+/// The library's ``EverywhereMachine`` makes all decisions about the value. Membership is simplified: the instances just exchange their
+/// member tables. The seed determines the whole run.
 package struct SimulatedEverywhere {
     /// Deliberate implementation bugs that the checks must detect.
     package enum Mutant: Sendable {
@@ -19,14 +19,15 @@ package struct SimulatedEverywhere {
     private struct Peer {
         var id: PeerID
         var machine: EverywhereMachine
-        /// The data source version of the value that readers currently see.
+        /// Identifies the value that readers currently see, by the version of the data source that it was loaded from.
         var version = 0
         /// The value that this instance sends to others.
         var sharedValue = Value(version: 0, schema: 0)
-        /// Stands for the fields of the value's type. In one run out of four, instances have different schemas, as they may during a
-        /// deploy.
+        /// A number that represents the set of fields in the value's type. In one run out of four, instances have different schemas, as
+        /// they may during a deploy.
         var schema = 0
-        /// The member table. Each member has a counter that increases when its state changes: even means present, and odd means gone.
+        /// The member table, which maps each member to a counter. The counter increases whenever the member's state changes. It is even
+        /// while the member is present, and odd while the member is gone.
         var table: [PeerID: Int] = [:] { didSet { members = nil } }
         /// The member list, derived lazily from `table`.
         var members: EverywhereMachine.Members?
@@ -46,8 +47,8 @@ package struct SimulatedEverywhere {
     private struct Call {
         var from: Int, to: Int
         var stamp: Stamp, digest: UInt64
-        /// The ID of an incoming call that is waiting for this call, if any. An instance that turns out to be behind calls the requester
-        /// back to fetch the newer value, and answers the incoming call afterwards.
+        /// The ID of an incoming call that is waiting for this call, if any. An incoming call can reveal that the caller has a newer value.
+        /// The instance then fetches that value from the caller before it answers.
         var answers: UInt64?
         var isRetry = false
     }
@@ -94,7 +95,7 @@ package struct SimulatedEverywhere {
 
     private static let millisecond: Int64 = 1_000_000
 
-    /// Runs two minutes with faults, then half a minute without faults in which every load fails.
+    /// Runs for two minutes with faults, and then for half a minute without faults. Every load fails during the second phase.
     package mutating func run() {
         for _ in 0..<(2 + random.below(8)) { join() }
         for index in 1...100 { queue.push(.fault, at: Int64(index) * 1200 * Self.millisecond) }
@@ -149,8 +150,8 @@ package struct SimulatedEverywhere {
 
     private func index(of id: PeerID) -> Int? { indexByID[id] }
 
-    /// Runs one round of gossip. The peer marks members as gone if they have long been unreachable, and marks itself as present if others
-    /// have reported it gone. It then sends its table to a random member.
+    /// Runs one round of gossip. The peer marks a member as gone if that member has been unreachable for too long. If the peer itself was
+    /// reported as gone, it marks itself as present again. Finally, it sends its table to a random member.
     private mutating func gossip(_ index: Int) {
         let table = peers[index].table, ids = table.keys.sorted()
         for id in ids where table[id]! % 2 == 0 && id != peers[index].id {
@@ -176,8 +177,8 @@ package struct SimulatedEverywhere {
         queue.push(.gossip(index), at: now + random.duration(40...120) * Self.millisecond)
     }
 
-    /// Merges a received member table. As in the library, the receiver ignores a report that a member is dead if it can still reach that
-    /// member. Such reports come from peers that were cut off, which consider all other members dead.
+    /// Merges a received member table. A peer that was cut off considers all other members dead, so its table can contain false reports. As
+    /// in the library, the receiver ignores a report of a death if it can still reach the member in question.
     private mutating func merge(_ table: [PeerID: Int], _ to: Int) {
         let accepted = table.filter { id, state in state % 2 == 0 || id == peers[to].id || !(index(of: id).map { reaches(to, $0) } ?? false)
         }

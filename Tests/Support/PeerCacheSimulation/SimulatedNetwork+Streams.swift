@@ -63,8 +63,8 @@ extension SimulatedNetwork {
         }
     }
 
-    /// Adds acknowledgement packets to the traffic total on lossless links. If the receiver sends data within 40 ms, that data carries the
-    /// acknowledgement and no extra packet is counted.
+    /// Counts acknowledgement packets in ``wireBytes`` for a lossless link. No separate packet is counted if the receiver sends data within
+    /// 40 ms, because that data carries the acknowledgement.
     private func accountForDelayedAck(_ stream: SimulatedStream, _ end: Int, isSending: Bool) {
         if let unacknowledgedSince = stream.endpoints[end].unacknowledgedSince, time - unacknowledgedSince > Self.acknowledgeDelay {
             wireBytes += Int64(Self.headerBytes)

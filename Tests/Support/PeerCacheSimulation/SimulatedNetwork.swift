@@ -55,7 +55,7 @@ final class SimulatedNetwork {
     }
     enum QueuedEvent {
         case packet(Packet, SimulatedStream, to: Int, below: Int, sacked: [Int])
-        /// A shortcut for an idle stream on a lossless link, which needs no sequence numbers or acknowledgement.
+        /// Delivers a payload without sequence numbers or an acknowledgement. This shortcut is used for an idle stream on a lossless link.
         case direct(StreamPayload, SimulatedStream, to: Int)
         case message([UInt8], SimulatedStream, to: Int)
         case senderTimer(SimulatedStream, end: Int, at: Int64)
@@ -67,7 +67,8 @@ final class SimulatedNetwork {
     /// `headerBytes` is the size of each packet's IP and TCP headers, including timestamps. `recordBytes` is the overhead that TLS and the
     /// length prefix add to each payload.
     static let headerBytes = 52, recordBytes = 26
-    /// The size of the IP and UDP headers. It is added to each message because the figures of other gossip libraries include it too.
+    /// The size of the IP and UDP headers. The simulator adds it to each message's size, so that its traffic figures are comparable with
+    /// those of other gossip libraries.
     static let messageOverhead = 28
 
     private(set) var time: Int64 = 0
@@ -86,7 +87,7 @@ final class SimulatedNetwork {
     private var burstEnds: [UInt64: Int64] = [:]
     private var queue = EventQueue<QueuedEvent>()
     private var streamCount = 0
-    /// The events from the current queue entry that the caller has not consumed yet, in reverse order.
+    /// One queue entry can produce several events. This array holds the events that the caller has not consumed yet, in reverse order.
     private var pending: [ProcessEvent] = []
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }

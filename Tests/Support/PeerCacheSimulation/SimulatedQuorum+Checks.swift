@@ -13,8 +13,8 @@ extension SimulatedQuorum {
             let n = min(scenario.quorumSizes.copies, table.members.count)
             return n - scenario.quorumSizes.sealQuorum(of: n)
         }
-        // A new voter must learn who voted on the slot before, and only peers that have voted can provide that information. So if some peer
-        // has never voted, an unavailable slot does not indicate a bug.
+        // A new voter must find out which peers voted on the slot before. Only a peer that has voted can tell it. If a live peer has never
+        // voted, a slot may therefore stay unavailable even though there is no bug.
         let allHaveVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }
         if crashed <= toleratedCrashes.min() ?? 0, allHaveVoted, scenario.mutant == nil {
             problem = "\(nonVoting) slots are still not voting"

@@ -59,7 +59,7 @@ extension SimulatedQuorum {
             for index in alive { side[index] = 0 }
             publish(alive, spread: 20)
         } else if scenario.splits, choice < 6, alive.count > scenario.quorumSizes.copies {
-            // A subset of the peers declares the rest dead. The excluded peers remain reachable and do not learn of the declaration.
+            // Some peers declare the other peers dead. Those other peers remain reachable, and are not told that they were declared dead.
             let subset = alive.shuffled(using: &random).prefix(Int.random(in: scenario.quorumSizes.copies...alive.count, using: &random))
             publish(Array(subset), spread: 20)
         } else if scenario.splits {

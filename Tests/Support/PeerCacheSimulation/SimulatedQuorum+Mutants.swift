@@ -9,8 +9,8 @@ extension SimulatedQuorum {
     var voterQuorumSizes: QuorumSizes {
         var sizes = scenario.quorumSizes
         guard scenario.mutant == .sealQuorumIsMajority else { return sizes }
-        // The seal quorum is derived from the read and write quorums, and becomes a simple majority if both are at least a majority. Never
-        // lower either quorum, because that would inject a different bug.
+        // The seal quorum cannot be set directly, because it is derived from the read and write quorums. Raising both of those to at least
+        // a majority makes the seal quorum a simple majority. Never lower either of them, because that would inject a different bug.
         let majority = sizes.copies / 2 + 1
         (sizes.readFrom, sizes.ackedBy) = (max(sizes.readFrom, majority), max(sizes.ackedBy, majority))
         return sizes

@@ -242,8 +242,8 @@ extension SimulatedQuorum {
         schedule(.timeOut(id, attempt: operations[id].attempt, isLast: false), at: now + 8_000_000)
     }
 
-    /// Performs one step of announcing a lease to the voters. The announcement ensures that the voters' future stamps are higher than the
-    /// lease, because each request advances the voter's clock to the caller's.
+    /// Performs one step of announcing a lease to the voters. Each request advances the voter's clock to the caller's clock. After the
+    /// announcement, the voters therefore create only stamps that are higher than the lease.
     private mutating func performLeaseStep(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
         case .query(let voters): query(id, voters)
@@ -311,7 +311,7 @@ extension SimulatedQuorum {
             }
             return false
         case .noQuorum:
-            // Do not retry storing a loaded value. Its lease is only valid under the placement in which the lease was taken.
+            // Do not retry the write of a loaded value, because the load's lease is valid only as long as the placement stays the same.
             if case .load = operations[id].work { return false }
             schedule(.retry(id, attempt: operations[id].attempt), at: now + 8_000_000)
             return false

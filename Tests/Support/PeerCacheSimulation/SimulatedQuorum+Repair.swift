@@ -6,7 +6,8 @@ internal import PeerCacheTestTools
 /// Simulates anti-entropy, in which voters repair each other's data. A simulated repair may run even if the two voters have the same data,
 /// and its messages may arrive arbitrarily late.
 extension SimulatedQuorum {
-    /// Makes a random voter fetch a bucket from another voter. The library does this after it has twice found that the digests differ.
+    /// Makes a random voter fetch a bucket from another voter. The library does this after two comparisons have shown that the voters'
+    /// digests differ.
     mutating func repair() {
         guard let key = keys.indices.randomElement(using: &random) else { return }
         let bucket = keys[key].id.bucket

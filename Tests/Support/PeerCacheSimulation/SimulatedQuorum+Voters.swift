@@ -106,7 +106,8 @@ extension SimulatedQuorum {
         keys[key].bytes.withUnsafeBytes { peers[index].store.latestKnownStamp(keys[key].id, $0.bytes) }
     }
 
-    /// Responds with the peer's latest known stamp and optionally the value, or with nil if the peer abstains.
+    /// Responds with the key's latest known stamp, and includes the value if `wantsValue` is true. The response is nil if the peer
+    /// abstains.
     mutating func handleQuery(_ index: Int, _ attempt: Attempt, wantsValue: Bool) {
         guard participates(index, attempt) else { return send(index, attempt.caller, .queryResponse(attempt, nil, value: nil)) }
         let (answer, value) = known(index, key: attempt.key, wantsValue: wantsValue)

@@ -4,8 +4,8 @@ internal import PeerCacheStore
 
 /// The invariants that are checked after a crash and at the end of a run.
 extension SimulatedReplicas {
-    /// Checks that every replica in a settled cluster has all acknowledged writes. Relying on anti-entropy to repair a missing write is not
-    /// enough, because the replicas that have the write could leave before the repair.
+    /// Checks that every replica in a settled cluster has all acknowledged writes. The cluster must not rely on anti-entropy to deliver a
+    /// missing write, because the replicas that have the write could leave before anti-entropy runs.
     mutating func checkReplicas() {
         guard scenario.requiresDurability, let table, problem == nil else { return }
         statistics.checks += 1
@@ -21,14 +21,15 @@ extension SimulatedReplicas {
         }
     }
 
-    /// The time in nanoseconds within which a write either reaches a replica or is reported as undelivered.
+    /// The maximum time, in nanoseconds, until a write reaches a replica or the sender learns that delivery has failed.
     private static let replicationDelayMax: Int64 = 10_000_000
 
-    /// Updates the checks' expectations after a crash. If the crashed peer had the only copy of a key's latest write, the checks stop
-    /// expecting that write. They expect the newest surviving write instead.
+    /// Updates the checks' expectations after a crash. If only the crashed peer had a key's latest write, the checks expect the newest
+    /// surviving write instead.
     ///
-    /// A single crash must not lose a fully replicated write, so this method reports such a loss as a failure. The exception is a crash
-    /// while slots are moving, because the old replicas may have dropped their data before the new replicas received it.
+    /// A single crash must not lose a fully replicated write, so this method reports such a loss as a failure. With `ackedBy: 1`, the loss
+    /// is accepted if slots were moving at the time of the crash. During a move, the old replicas may drop their data before the new
+    /// replicas have received it.
     mutating func discardLostWrites(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in durableStamps.indices where durableStamps[key] > .zero {
@@ -84,17 +85,18 @@ extension SimulatedReplicas {
             if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals {
                 problem = "key \(key): replicas \(replicaIndices) differ: \(stamps)"
             }
-            // Check that no overwritten value has come back. With `ackedBy: 1`, an owner that is cut off loses its latest writes, which
-            // could expose the overwritten values. To prevent this, each caller keeps a journal of its writes and removes those values.
+            // Check that no overwritten value has come back. With `ackedBy: 1`, the latest writes can be lost if their owner is cut off.
+            // The other replicas then still have the values that those writes replaced. Each caller keeps a journal of its writes so that
+            // it can remove such values.
             for (replica, stamp) in zip(replicaIndices, stamps) where scenario.sessions == 0 {
-                // If a write is lost, the caller's journal stores a tombstone instead. The tombstone's stamp is just below the stamp of the
-                // lost write, so accept that stamp too.
+                // If a write is lost, the caller replays its journal entry as a tombstone. The tombstone's stamp is just below the stamp of
+                // the lost write, so accept that stamp too.
                 guard let stamp,
                     stamp < (scenario.splits || scenario.pauses ? acknowledgedStamps[key].predecessor : acknowledgedStamps[key])
                 else { continue }
-                // A replica may keep an outdated tombstone. A repair or a healed partition normally delivers the write that the replica
-                // missed, but not if the value has already expired or been removed by tag. This is harmless, because all replicas return a
-                // miss.
+                // A replica may keep an outdated tombstone because it missed a later write. It normally receives that write during a
+                // repair, or when a partition heals. However, the written value is not sent if it has already expired or been removed by
+                // tag. The outdated tombstone is then harmless, because all replicas return a miss.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
                 if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
                 problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(acknowledgedStamps[key]) was acknowledged"

@@ -43,16 +43,16 @@ extension SimulatedReplicas {
 
     private mutating func chooseUse(of number: Int, by caller: Int) -> SessionUse? {
         let count = counts[number]
-        // An isolated peer (one that has not found the cluster yet) must not create a key. Its value would survive when it joins, because
-        // the cluster would have no entry that overrides the value.
+        // An isolated peer is one that has not found the cluster yet. Do not let such a peer create a key. The cluster would have no entry
+        // for that key, so the isolated peer's value would survive the merge.
         if count.acknowledgedCount == 0 { return isIsolated(caller) ? nil : .increment }
         if number < scenario.counters { return .increment }
         // An isolated peer's clock may be behind the cluster's. Wait a second after the login, so that the logout gets the higher stamp.
         if isIsolated(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
             return .logout
         }
-        // If the other caches have loaders, leave half of the sessions idle. The store must evict reloadable values first, so even a
-        // session that is never read must survive.
+        // If the other caches have loaders, never read half of the sessions. These idle sessions must survive too, because the store must
+        // evict reloadable values first.
         return count.logout != nil || scenario.hasLoaders && number.isMultiple(of: 2) ? nil : .read
     }
 
@@ -77,7 +77,8 @@ extension SimulatedReplicas {
         if operation.use == .logout {
             counts[number].logout = .acknowledged
         } else if !isIsolated {
-            // Count only increments in the main cluster. An isolated peer does not have the counter, so it increments from zero.
+            // Count an increment only if it happened in the main cluster. An isolated peer does not have the counter's value, so it starts
+            // from zero.
             counts[number].acknowledgedCount += 1
             statistics.increments += 1
         }

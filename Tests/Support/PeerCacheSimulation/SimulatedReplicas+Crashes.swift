@@ -45,7 +45,9 @@ extension SimulatedReplicas {
 
     // MARK: Acknowledgements
 
-    /// - Parameter stamp: Distinguishes the attempts of a write. A caller that gets no response retries the write at another owner.
+    /// Handles a replica's response to a replicated write.
+    /// - Parameter stamp: Identifies the attempt that the response belongs to. A write can have several attempts, because a caller that
+    ///   gets no response retries at another owner.
     mutating func handleReplicated(
         _ id: OperationID, _ key: Int, _ stamp: Stamp, _ response: WriteConfirmations.Response, by replica: Int, to owner: Int
     ) {
@@ -72,9 +74,9 @@ extension SimulatedReplicas {
 
     /// Runs a peer's replication checks, every 100 ms.
     ///
-    /// The peer has two roles. In the owner role, it checks that the replicas have received its writes. In the caller role, it asks the
-    /// owners which writes in its journal are replicated. If an owner departed before it replicated a write, the peer sends the journal
-    /// entry to the key's new owner.
+    /// The peer has two roles. As an owner, it checks that the replicas have received its writes. As a caller, it keeps a journal of its
+    /// writes, and asks their owners whether those writes have been replicated. If an owner departed before it replicated a write, the peer
+    /// sends the journal entry to the key's new owner.
     mutating func trackReplication(_ index: Int) {
         guard peers[index].isAlive else { return }
         queue.push(.trackReplication(index), at: now + 100_000_000)

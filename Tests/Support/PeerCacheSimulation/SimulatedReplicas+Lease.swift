@@ -16,7 +16,8 @@ extension SimulatedReplicas {
         return now < end || scenario.mutant == .ignoresLease && peers[index].lease.generation > 0
     }
 
-    /// How long the minority side of a partition waits before it serves again. In scenarios with sessions, partitions heal much sooner.
+    /// How long the minority side of a partition waits before it serves again. In scenarios with sessions, the partition heals long before
+    /// this timeout expires.
     var isolationTimeout: Duration {
         scenario.mutant == .minorityContinues ? .zero : scenario.sessions > 0 ? .seconds(60) : .milliseconds(800)
     }

@@ -52,8 +52,8 @@ extension SimulatedReplicas {
         let table = tables[version]
         peers[index].version = version
         defer { updateLeaseMembers(index, table) }
-        // A new table may have the same placement as the peer's current table. This happens to a paused peer, which misses the table that
-        // removes it and then receives the table that adds it back.
+        // The new table may have the same placement as the peer's current table. For example, a paused peer misses the table in which it
+        // was removed. It then receives the table in which it was added back.
         if table.placement.digest == peers[index].placement.digest { return }
         trace?("\(now / 1_000_000) peer \(index) learns table \(version)")
         let present = table.present.filter { $0 != index && peers[$0].isAlive }.map { peers[$0].id }.sorted()

@@ -10,8 +10,8 @@ extension SimulatedReplicas {
         case minorityContinues
         /// Rule 3: a starting peer serves while it is still searching for its cluster.
         case servesWhileSearching
-        /// Rule 4: a newly started group writes a key that it never had. When it merges with the established cluster, that write removes
-        /// the cluster's value.
+        /// Rule 4: a newly started group writes a key that only the established cluster has a value for. When the two merge, that write
+        /// removes the established cluster's value.
         case mergeDropsEstablishedValues
         /// Rule 5: reloadable values are not evicted first.
         case evictsWithoutPreference

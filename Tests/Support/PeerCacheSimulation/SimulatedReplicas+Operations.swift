@@ -69,7 +69,8 @@ extension SimulatedReplicas {
         if scenario.slowResponses > 0, case .response(_, _, .report) = message,
             Int.random(in: 0..<1_000, using: &random) < scenario.slowResponses
         {
-            // The library responds from a separate task, so later messages may overtake this one.
+            // Delay this response and let later messages overtake it. That can happen in the library, which sends the response from a
+            // separate task.
             return queue.push(
                 .deliver(from: from, to: to, message), at: now + Int64.random(in: 600_000_000..<1_900_000_000, using: &random))
         }
@@ -172,7 +173,7 @@ extension SimulatedReplicas {
         if !counts.isEmpty, !isFilling, started.isMultiple(of: 2) { return beginCount() }
         if scenario.tags > 0, !isFilling, started.isMultiple(of: 16), beginTagRemoval() { return }
         let key = isFilling ? started - 1 : Int.random(in: 0..<scenario.keys, using: &random)
-        // During a partition, each side has its own member table. Any peer can be the caller, as long as its own table assigns it slots.
+        // During a partition, each side has its own member table. Any peer that has slots according to its own table can be the caller.
         let placed = scenario.splits ? Array(peers.indices) : table?.placed ?? []
         let callers = placed.filter { index in
             guard peers[index].isAlive, peers[index].version >= 0, !isIsolated(index), pause?.peer != index, stall?.peer != index else {
@@ -240,8 +241,8 @@ extension SimulatedReplicas {
     func isServing(_ index: Int, _ key: Int) -> Bool { access(index, key).isServing }
 
     mutating func admitRequest(_ index: Int, _ key: Int, from caller: Int? = nil) -> Bool {
-        // An isolated peer serves only its own calls. In the library, an isolated peer never receives another member's call, because the
-        // isolation ends when the peer accepts that member's connection.
+        // An isolated peer serves only its own calls. The same is true in the library, where a peer stops being isolated as soon as it
+        // accepts a connection from another member.
         if isIsolated(index), caller != index { return false }
         let admission = access(index, key).admit(isOwner: isOwner(index, key))
         if admission == .takingOver { step(index, .demand(SlotSet([slot(key)]))) }
@@ -270,7 +271,7 @@ extension SimulatedReplicas {
             if countsAsUse {
                 store.visit(id, bytes.bytes, now: now) { info, value in found = (info.stamp, value.withUnsafeBytes { Self.row($0) }) }
             } else if info.expiry.map({ !now.isAtOrAfter($0) }) ?? true {
-                // Read through the bucket, which does not count as an access, so that the simulator's checks do not affect eviction.
+                // Use `readBucket`, because it does not count as an access. The simulator's checks must not affect eviction.
                 _ = store.readBucket(id.bucket, now: tick(index), withExpired: true, valueBytesMax: { .max }) { _, other, info, content in
                     if let content, other.elementsEqual(bytes) { found = (info.stamp, Self.row(info.split(content).value)) }
                 }

@@ -2,8 +2,8 @@ internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// Simulates a paused process. The other peers declare the paused peer dead and continue without it. The peer resumes unaware of this, and
-/// the cluster then returns to the placement from before the pause.
+/// Simulates a paused process. The other peers declare the paused peer dead and continue without it. When the peer resumes, it does not
+/// know that it was declared dead. The cluster then returns to the placement from before the pause.
 extension SimulatedReplicas {
     struct Pause {
         let peer: Int
@@ -32,10 +32,10 @@ extension SimulatedReplicas {
         publish(placed: others, present: others)
     }
 
-    /// Tells the checks to accept the loss of the owner's latest write if no replica has received it. This can happen with `ackedBy: 1`.
+    /// Allows the owner's latest write to be lost if no other replica has received it. Such a loss can happen with `ackedBy: 1`.
     ///
-    /// Even if the write is lost, the value that it overwrote must not come back. The checks expect the caller's journal to replace the
-    /// overwritten value with a tombstone whose stamp is just below that of the lost write.
+    /// Even if the write is lost, the key's previous value must not come back. The checks expect the caller's journal to replace the
+    /// previous value with a tombstone. The tombstone's stamp is just below the stamp of the lost write.
     mutating func allowLossIfUnreplicated(_ owner: Int, has key: Int) {
         guard scenario.ackedBy == 1, now - acknowledgedAt[key] < Self.inFlightWindow, storedEntry(owner, key)?.stamp == durableStamps[key]
         else { return }

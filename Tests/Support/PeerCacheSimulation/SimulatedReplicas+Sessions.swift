@@ -6,8 +6,9 @@ extension SimulatedReplicas {
 
     mutating func injectSessionFault(_ table: Table) throws {
         guard table.present.count == table.placed.count, let victim = table.placed.randomElement(using: &random) else { return }
-        // If no cache has a loader, inject only leaves and crashes. A full store then has no reloadable values to evict first, so it evicts
-        // by recency alone. The data that a joining peer receives could evict a session that is still in use.
+        // If no cache has a loader, inject only leaves and crashes, so that no peer joins. Without loaders, a full store has no reloadable
+        // values that it could evict first, so it evicts by recency alone. The data that a joining peer receives could then evict a session
+        // that is still in use.
         let faults: [Fault] = scenario.hasLoaders ? Fault.allCases : [.leave, .crash]
         let duration = Int64.random(in: 1_200_000_000..<3_500_000_000, using: &random)
         checkSessionCopies()

@@ -32,7 +32,7 @@ package struct SimulatedReplicas {
         ///
         /// These scenarios have no membership changes, because a new owner would not notice that it lacks a write.
         package var silentLosses = 0
-        /// The number of responses to takeover requests per 1,000 that are delayed by up to two seconds.
+        /// How many of every 1,000 responses to takeover requests are delayed. The delay is at most two seconds.
         package var slowResponses = 0
         /// The interval between membership changes, in milliseconds.
         package var changeInterval = 500..<4_000
@@ -52,8 +52,8 @@ package struct SimulatedReplicas {
         package var callersLoad = false
         /// The number of replicas, including the owner, that store a write before it is acknowledged.
         ///
-        /// If it is above 1, acknowledged writes must survive a crash of the owner. This holds even if the owner's last messages reach only
-        /// some replicas and one replica stalls in the meantime.
+        /// If this number is above 1, acknowledged writes must survive a crash of the owner. They must survive even if the owner's last
+        /// messages reach only some replicas, and even if one replica stalls around the time of the crash.
         package var ackedBy = 1
         /// The number of sessions. If it is not zero, faults are injected one at a time (`SimulatedReplicas+Sessions.swift`).
         ///
@@ -113,7 +113,7 @@ package struct SimulatedReplicas {
             if copies == [3], seed % 4 == 3 { ackedBy = 2 }
         }
 
-        /// Creates a scenario in which peers crash one at a time with writes in flight, and are replaced.
+        /// Creates a scenario in which peers crash one at a time while writes are in flight. Each crashed peer is replaced.
         package init(acknowledging seed: UInt64) {
             self.init(seed: seed)
             copies = [seed % 4 == 3 ? 4 : 3]
@@ -137,8 +137,9 @@ package struct SimulatedReplicas {
 
         /// Whether the checks require acknowledged writes to survive. A write may still be lost if only a crashed peer had it.
         ///
-        /// Message loss during a takeover can also lose writes. A replica drops its entries if it learns of a missed message while the
-        /// owner is still taking over the slot. Some scenarios without surges lose more messages than the others, so they are exempt.
+        /// A lost message can also cause data loss. If a replica learns that it missed a message while the owner is still taking over the
+        /// slot, the replica drops its entries. For this reason, scenarios that lose messages and do not wait for the cluster to settle are
+        /// exempt, unless they have surges or pauses.
         var requiresDurability: Bool {
             sessions == 0 && !splits && silentLosses == 0 && tags == 0 && !expires
                 && (surges || pauses || !allowsStaleReads && (waitsUntilSettled || losses == 0))
@@ -247,7 +248,7 @@ package struct SimulatedReplicas {
         /// During a takeover, the new owner sends `fetch` to forward a read to the slot's previous owner, which responds with `fetched`.
         case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
         case getResponse(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), conflict(OperationID)
-        /// `isIsolated` is true if the owner was a new peer that had not found the cluster yet.
+        /// Acknowledges a write. `isIsolated` is true if the owner was a new peer that had not found the cluster yet.
         case written(OperationID, Stamp, isIsolated: Bool)
         case readVersioned(OperationID, key: Int), versionedValue(OperationID, row: Int?, Stamp, isIsolated: Bool)
         case loadAtCaller(OperationID, key: Int, lease: Stamp, digest: UInt64)
@@ -264,7 +265,8 @@ package struct SimulatedReplicas {
 
     enum Response {
         case bytes([UInt8]), placementMismatch, notStored
-        /// A response to a takeover request, with the sender's tag removals. The library sends the removals first, on the same connection.
+        /// A response to a takeover request. It includes the sender's tag removals, because the library sends those removals ahead of the
+        /// response on the same connection.
         case report([UInt8], tagRemovals: [CacheIndex: [TagRemovalRecord]])
     }
 
@@ -335,8 +337,9 @@ package struct SimulatedReplicas {
     var stall: Stall?
     /// The writes that are waiting for acknowledgements from replicas.
     var unconfirmed: [OperationID: PendingWrite] = [:]  // Never iterated, to keep runs deterministic.
-    /// For each key, the stamp of the durable write if all running replicas had that write when a paused peer resumed, or else zero. The
-    /// checks use it to detect writes that are lost when the peer rejoins.
+    /// Records which writes were fully replicated when a paused peer resumed. If all running replicas had a key's durable write, the key's
+    /// element is the stamp of that write. Otherwise, the element is zero. The checks use these stamps to detect writes that are lost when
+    /// the peer rejoins.
     var stampsAtResume: [Stamp]
     /// The time of each key's last acknowledged write.
     var acknowledgedAt: [Int64]

@@ -29,11 +29,12 @@ final class SimulatedStream {
         var stage = Stage.none
         var sender = StreamSender()
         var receiver = StreamReceiver()
-        /// The arrival time of the last packet sent to this end, which keeps the packets of one direction in order.
+        /// The arrival time of the last packet sent to this end. Later packets never arrive before this time, so packets stay in order.
         var lastArrival: Int64 = 0
         /// When the sender's current timer is due. Events from older timers are ignored.
         var timerSetFor: Int64?
-        /// The arrival time of data that has not been acknowledged yet. Lossless links account for acknowledgements lazily.
+        /// The arrival time of data that has not been acknowledged yet. On lossless links, the simulator uses this time to count
+        /// acknowledgement packets after the fact.
         var unacknowledgedSince: Int64?
     }
     let number: Int

@@ -1,5 +1,5 @@
-/// Measures how packet loss delays messages on simulated streams. The results must match Linux, or the simulator's other figures are
-/// meaningless.
+/// Measures how packet loss delays messages on simulated streams. The results must match measurements of real TCP on Linux. Otherwise, the
+/// simulator's other results would be meaningless.
 package enum StreamMeasurements {
     /// Sends one probe per second over one connection. Each probe pings at 0, 100 and 200 ms, regardless of responses.
     /// - Returns: Two counts per 100,000 probes. `fast` probes were answered within 300 ms, and `slow` probes were not answered within 1 s.
@@ -30,8 +30,9 @@ package enum StreamMeasurements {
         return (fast * 100_000 / count, slow * 100_000 / count)
     }
 
-    /// Opens `dials` new connections 100 ms apart in each round, and performs a handshake on each.
-    /// - Returns: The number of rounds per 100,000 in which a handshake was answered within 1 s of the first dial.
+    /// Runs `rounds` rounds. Each round opens `dials` new connections, 100 ms apart, and performs a handshake on each connection.
+    /// - Returns: The number of successful rounds per 100,000. A round is successful if any handshake is answered within 1 s of the round's
+    ///   first dial.
     package static func freshDials(_ dials: Int, rounds: Int, lossPercent: UInt32, seed: UInt64) -> Int {
         let network = SimulatedNetwork(seed: seed)
         network.quality = LinkQuality(lossPercent: lossPercent)

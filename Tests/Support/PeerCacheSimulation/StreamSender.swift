@@ -13,7 +13,8 @@ struct StreamSender {
         var isSelectivelyAcknowledged = false
         var isLost = false
     }
-    /// The retransmission timer. If `isProbe` is set, it sends a tail loss probe instead of collapsing the window.
+    /// The retransmission timer. When it expires, the sender normally collapses the congestion window. If `isProbe` is set, the sender
+    /// sends a tail loss probe instead.
     struct Timer: Equatable {
         var at: Int64
         var isProbe: Bool
@@ -171,7 +172,7 @@ struct StreamReceiver {
     private(set) var expected = 0
     /// Up to 256 segments that arrived out of order, sorted by number.
     private var outOfOrder: [(number: Int, payload: StreamPayload?)] = []
-    /// When a delayed acknowledgement is due, unless outgoing data carries it first.
+    /// The time at which a delayed acknowledgement is due. If data is sent before then, the data carries the acknowledgement.
     var acknowledgeAt: Int64?
 
     /// The numbers of the out-of-order segments, ascending.

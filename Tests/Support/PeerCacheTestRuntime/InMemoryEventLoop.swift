@@ -3,7 +3,8 @@ import NIOCore
 import PeerCacheCore
 import PeerCacheTransport
 
-/// An event loop that runs on the thread and the clock of a ``TestRuntime``. Each peer has its own, so that it can be paused alone.
+/// An event loop that uses the thread and the clock of a ``TestRuntime``. Each peer has its own event loop, so that a test can pause one
+/// peer without pausing the others.
 final class InMemoryEventLoop: SimulatedEventLoop {
     private struct State {
         var isRunningWork = false
@@ -11,7 +12,8 @@ final class InMemoryEventLoop: SimulatedEventLoop {
         /// The work that became ready during a pause.
         var deferred: [TestRuntime.Work] = []
         var isShutDown = false
-        /// The actions to run at shutdown. Each action closes an open channel or cancels a pending timer, and is keyed by that object.
+        /// The actions to run at shutdown. Each action closes an open channel or cancels a pending timer. The dictionary key identifies
+        /// that channel or timer.
         var cleanUps: [ObjectIdentifier: TestRuntime.Work] = [:]
     }
 
@@ -28,7 +30,7 @@ final class InMemoryEventLoop: SimulatedEventLoop {
 
     func execute(_ task: @escaping @Sendable () -> Void) { runtime.execute { self.run(task) } }
 
-    /// Runs `work` as this event loop, or defers it if the loop is paused. Must be called on the runtime's thread.
+    /// Runs `work` on this event loop, or defers it if the loop is paused. Must be called on the runtime's thread.
     func run(_ work: @escaping TestRuntime.Work) {
         let mayRun = state.withLock { state in
             state.isRunningWork = !state.isPaused

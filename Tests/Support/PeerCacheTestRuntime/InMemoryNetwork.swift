@@ -7,8 +7,8 @@ import PeerCacheTransport
 final class InMemoryNetwork: Sendable {
     private struct State {
         var listeners: [Int: InMemoryChannel] = [:]
-        /// Simulated ports start below the system's ephemeral range to avoid collisions. Tests reserve real ephemeral ports when they need
-        /// an address that refuses connections, so no simulated listener may use such a port.
+        /// Tests reserve real ephemeral ports when they need an address that refuses connections. A simulated listener must not get one of
+        /// those port numbers, so simulated ports start below the system's ephemeral range.
         var lastEphemeralPort = 10_000
     }
 

@@ -13,7 +13,8 @@ package import PeerCacheTransport
 package final class TestRuntime: Sendable {
     typealias Work = @Sendable () -> Void
 
-    /// Timers with the same deadline fire in the order in which they were scheduled, which keeps each connection in order.
+    /// Timers with the same deadline fire in the order in which they were scheduled. This ensures that each connection delivers its bytes
+    /// in order.
     struct Timer: Hashable, Comparable {
         let deadline: Int64
         let sequenceNumber: Int
@@ -48,7 +49,7 @@ package final class TestRuntime: Sendable {
             return timers.min?.deadline
         }
 
-        /// Returns the next work to run and advances the clock, or returns nil if there is none.
+        /// Advances the clock and returns the next job to run. Returns nil if there is no job.
         mutating func next() -> Work? {
             if isFinished { return ready.popFirst() }
             if ready.isEmpty {
@@ -68,13 +69,14 @@ package final class TestRuntime: Sendable {
         }
     }
 
-    /// The monotonic clock starts at one day, because zero means "never" in some places.
+    /// The monotonic clock's initial reading is one day rather than zero, because some code treats a time of zero as "never".
     private static let startNanoseconds: Int64 = 86_400_000_000_000
     /// How far the clock advances for each job. If jobs took no time, a task that yields in a loop would stop the clock.
     private static let jobNanoseconds: Int64 = 2_000
-    /// `waitForProgress()` returns this long after the next event, so that a burst of messages costs only one wake-up.
+    /// How long `waitForProgress()` keeps waiting after the next event. The delay lets a burst of messages cause only one wake-up.
     private static let settleNanoseconds: Int64 = 2_000_000
-    /// `waitForProgress()` also returns after this time without events, because a condition may depend on the clock alone.
+    /// How long `waitForProgress()` waits if no event occurs. It must not wait forever, because the caller's condition may depend only on
+    /// the clock.
     private static let idleWaitNanoseconds: Int64 = 100_000_000
 
     let network = InMemoryNetwork()
@@ -90,7 +92,7 @@ package final class TestRuntime: Sendable {
             do { try await body() } catch { failure = error }
             await runtime.finish()
         }
-        // The caller must not continue on the runtime's thread, where the clock has stopped.
+        // Yield to move the caller off the runtime's thread, because the runtime's clock has stopped.
         await Task.yield()
         if let failure { throw failure }
     }
@@ -136,7 +138,7 @@ package final class TestRuntime: Sendable {
         }
     }
 
-    /// Suspends until the closure that is passed to `register` is called, or until the task is cancelled.
+    /// Passes a wake-up closure to `register`, and suspends until that closure is called or the task is cancelled.
     private func suspend(_ register: (_ wakeUp: @escaping Work) -> Void) async throws {
         let (wakeUps, continuation) = AsyncStream<Never>.makeStream()
         register { continuation.finish() }

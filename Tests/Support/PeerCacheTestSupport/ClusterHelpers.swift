@@ -12,9 +12,10 @@ struct ConditionTimeoutError: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Waits until the condition holds, and throws if it does not within `seconds`. The limit only keeps a failing test from hanging.
+/// Waits until the condition is true, and throws if that takes longer than `seconds`. The limit only keeps a failing test from hanging.
 ///
-/// In a simulated test, the time is virtual and the condition is evaluated after the peers have made progress. In real time it is polled.
+/// A simulated test uses virtual time, and checks the condition whenever the peers have made progress. A real-time test polls the
+/// condition.
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {
     let deadline = ClusterClock.monotonicNanoseconds + Int64(seconds) * 1_000_000_000
     while ClusterClock.monotonicNanoseconds < deadline {
@@ -28,7 +29,8 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
     throw ConditionTimeoutError(description: "Timed out after \(seconds) s waiting for: \(what)")
 }
 
-/// Calls `withTestCluster` with the settings of `testConfiguration()`, so that the test can add peers that it runs itself.
+/// Calls `withTestCluster` with the settings of `testConfiguration()`. A peer that the test starts separately with those settings can then
+/// join the cluster.
 func withCluster<Result: Sendable>(
     of count: Int, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
     _ body: ([CachePeer]) async throws -> Result

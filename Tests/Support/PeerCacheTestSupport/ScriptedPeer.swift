@@ -37,10 +37,11 @@ final class ScriptedPeer: Sendable {
         self.transport = PeerTransport(transport, clock: ClusterClock(), directory: directory, requestHandler: handler)
     }
 
-    /// Starts a scripted peer that joins the cluster of `peer` and stays a member while `body` runs. It owns keys if `weight` is not zero.
+    /// Starts a scripted peer that joins the cluster of `peer` and stays a member while `body` runs. The scripted peer owns keys if
+    /// `weight` is not zero.
     ///
-    /// The connection that the scripted peer dials always stays open, even if `peer` dials a second connection. The peers' IDs decide which
-    /// of two connections is kept, and the scripted peer's ID sorts before all others.
+    /// If both peers dial, they keep only the connection that the peer with the lower ID dialled. The scripted peer's ID is lower than any
+    /// real peer's ID, so its connection always stays open.
     static func join(
         _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
         answer: @escaping Responder = { _, _ in false },

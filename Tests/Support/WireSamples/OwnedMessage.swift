@@ -50,7 +50,8 @@ package enum OwnedMessage: Hashable, Sendable {
         }
     }
 
-    /// A decoder delivers a frame's messages grouped by kind. This is the position of this message's kind in that order.
+    /// The position of this message's kind in the delivery order. A decoder groups a frame's messages by kind, and delivers the groups in
+    /// that order.
     package var rank: Int {
         switch self {
         case .hello: 0

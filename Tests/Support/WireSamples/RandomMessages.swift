@@ -188,7 +188,7 @@ package struct RandomMessages {
         ResponseStatus(rawValue: UInt32(1 + random.next() % 22)) ?? .ok
     }
 
-    /// Never returns `UInt64.max`, which cannot be encoded because the wire format reserves 0 for nil.
+    /// Never returns `UInt64.max`, which cannot be encoded. The wire format adds 1 to every TTL, so that 0 can stand for nil.
     private func ttl(using random: inout some RandomNumberGenerator) -> UInt64? {
         random.next() % 2 == 0 ? nil : min(number(using: &random), .max - 1)
     }
